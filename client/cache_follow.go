@@ -98,7 +98,7 @@ func (f *cacheFollower) run(ctx context.Context) {
 		}
 		// A cluster that was unavailable may have been rolled back, and may have reused the cache's
 		// revision since. Only a new listing shows that. An overloaded cluster is spared the work.
-		if apiErr, ok := err.(*Error); !ok || apiErr.Status != http.StatusTooManyRequests && !errors.Is(err, command.ErrBusy) {
+		if apiErr, ok := err.(*Error); !ok || (apiErr.Status != http.StatusTooManyRequests && !errors.Is(err, command.ErrBusy)) {
 			update = f.load
 		}
 		if !backoff.Wait(ctx) {
@@ -244,7 +244,7 @@ func (f *cacheFollower) advance(ctx context.Context, s *cacheState, opts ...Read
 
 // continuesWith reports whether the changes in a response can be applied to s.
 func (s *cacheState) continuesWith(a *responseInfo) bool {
-	if s.rules != a.meta.rules || s.cluster != "" && a.meta.cluster != "" && s.cluster != a.meta.cluster {
+	if s.rules != a.meta.rules || (s.cluster != "" && a.meta.cluster != "" && s.cluster != a.meta.cluster) {
 		return false
 	}
 	if s.last == nil {

@@ -107,7 +107,7 @@ func (c *Client) Changes(ctx context.Context, prefix string, span Span, fn func(
 		}
 		caughtUp := a.next > a.meta.Applied || a.next <= span.From
 		span.From = max(span.From, a.next)
-		if caughtUp || span.consume(len(changes)) || span.To > 0 && span.From > span.To {
+		if caughtUp || span.consume(len(changes)) || (span.To > 0 && span.From > span.To) {
 			return span.From, a.meta, nil
 		}
 		// Only the first request should block. The node already has the remaining changes.

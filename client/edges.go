@@ -64,7 +64,7 @@ func (c *Client) EdgeLog(ctx context.Context, name string, lines int) (command.E
 //
 // The names of the files come from a remote host, so check them before you use them in a path.
 func (c *Client) EdgeSetAside(ctx context.Context, name string, req command.SetAsideRequest) (command.SetAsideFiles, Meta, error) {
-	if strings.Contains(req.File, "/") || req.File == "" && (req.Delete || req.Settle) {
+	if strings.Contains(req.File, "/") || (req.File == "" && (req.Delete || req.Settle)) {
 		return command.SetAsideFiles{}, Meta{}, command.ErrKeyNotFound.With("%q is not the name of a file", req.File)
 	}
 	return inspectEdge[command.SetAsideFiles](ctx, c, name, "set-aside", func(r *request) {

@@ -95,7 +95,7 @@ func readPairs(s server, res *http.Response, r io.Reader, fn func(Pair) error) e
 		return readCompactPairs(r, fn)
 	}
 	d := json.NewDecoder(r)
-	if t, err := d.Token(); isUnexpectedJSON(err) || err == nil && t != json.Delim('[') {
+	if t, err := d.Token(); isUnexpectedJSON(err) || (err == nil && t != json.Delim('[')) {
 		return foreignError(s, res, "not a JSON array")
 	} else if err != nil {
 		return unexpectedEOF(err)

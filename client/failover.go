@@ -91,7 +91,7 @@ func (c *Client) tryServers(ctx context.Context, r request, try func(server) (se
 		}
 		waited += limited.retryAfter
 		deadline, bounded := ctx.Deadline()
-		if waited > c.timeout || bounded && time.Until(deadline) <= limited.retryAfter || !retry.Sleep(ctx, limited.retryAfter) {
+		if waited > c.timeout || (bounded && time.Until(deadline) <= limited.retryAfter) || !retry.Sleep(ctx, limited.retryAfter) {
 			return err
 		}
 	}
@@ -187,7 +187,7 @@ func (e siteDownError) Unwrap() error { return e.refusal.unreached }
 // preferredRefusal chooses between an earlier error, which may be nil, and a local refusal. The refusal of
 // a node that has served the client says more than that of a node which may be at another site.
 func (c *Client) preferredRefusal(earlier error, refusal *Error) error {
-	if earlier == nil || c.isStrangersRefusal(earlier) && !c.isStrangersRefusal(refusal) {
+	if earlier == nil || (c.isStrangersRefusal(earlier) && !c.isStrangersRefusal(refusal)) {
 		return refusal
 	}
 	return earlier
@@ -202,5 +202,5 @@ func (c *Client) isStrangersRefusal(err error) bool {
 	}
 	served, _ := c.cluster.state(e.Address)
 	_, followed := c.followed.Load(e.Address) // Older nodes do not state their cluster.
-	return !served && !followed || e.Reason == command.ReasonOtherSite
+	return (!served && !followed) || e.Reason == command.ReasonOtherSite
 }

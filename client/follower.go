@@ -103,7 +103,7 @@ func (f *follower) close() {
 
 // leavesStale moves the client to a fresher node if m comes from a stale or stranded one, and reports whether it did.
 func (f *follower) leavesStale(ctx context.Context, m Meta) bool {
-	if !m.isStale() && !m.stranded || time.Now().Before(f.nextSearch) {
+	if (!m.isStale() && !m.stranded) || time.Now().Before(f.nextSearch) {
 		return false
 	}
 	servers := *f.c.servers.Load()

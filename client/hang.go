@@ -71,7 +71,7 @@ func policyFor(ctx context.Context, r *request) (p leavePolicy) {
 	stale := r.query.Has("stale") || r.query.Has("max_stale")
 	p.limit, p.mayRefuse = silenceLimit, r.scope == anyServer && (r.follows || !stale || r.wait == 0)
 	// A write with a wait may be committed already, and a node ends by itself the queries that need its leader.
-	p.leavesStranded = p.mayRefuse && !stale && (r.wait == 0 || r.follows && (r.write || r.query.Has("consistent")))
+	p.leavesStranded = p.mayRefuse && !stale && (r.wait == 0 || (r.follows && (r.write || r.query.Has("consistent"))))
 	p.write = r.write
 	if !r.follows {
 		return p

@@ -29,7 +29,7 @@ func (n *idleNodes) client(addresses string, onHealth func(FollowerHealth)) *Cli
 
 func (n *idleNodes) RoundTrip(r *http.Request) (*http.Response, error) {
 	w, q, name, isPing := httptest.NewRecorder(), r.URL.Query(), r.URL.Hostname(), r.URL.Path == "/healthz"
-	hangs := func() bool { return strings.HasPrefix(name, "hangs") || name == "freezes" && n.frozen.Load() }
+	hangs := func() bool { return strings.HasPrefix(name, "hangs") || (name == "freezes" && n.frozen.Load()) }
 	if name == "ok" && !isPing && r.Method == http.MethodGet {
 		n.reached.Store(true)
 	}

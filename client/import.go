@@ -390,7 +390,7 @@ func readProgress(s server, res *http.Response, r io.Reader, result *ImportResul
 			command.ImportNotes
 		}
 		err := d.Decode(&line)
-		if first && (isUnexpectedJSON(err) || err == nil && line.Done == nil) {
+		if first && (isUnexpectedJSON(err) || (err == nil && line.Done == nil)) {
 			return foreignError(s, res, "not an import progress report")
 		}
 		if err != nil {

@@ -163,11 +163,11 @@ func (c *Client) FollowJob(ctx context.Context, id string, f Follow) (command.Jo
 	var page command.JobResults
 	for answered := time.Now(); ; {
 		job, err := c.Job(ctx, id)
-		if errors.Is(err, command.ErrJobNotFound) || errors.Is(err, command.ErrForbidden) || err != nil && time.Since(answered) > followTimeout {
+		if errors.Is(err, command.ErrJobNotFound) || errors.Is(err, command.ErrForbidden) || (err != nil && time.Since(answered) > followTimeout) {
 			return job, err
 		}
 		if err == nil {
-			over := f.Until != nil && f.Until(job) || job.State.Over()
+			over := (f.Until != nil && f.Until(job)) || job.State.Over()
 			missed, err := c.drainResults(ctx, id, &page, f.Result)
 			if over && missed != nil && f.Missed != nil {
 				f.Missed(missed)

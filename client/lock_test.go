@@ -99,7 +99,7 @@ func TestLock_PreservesValueAndFlags(t *testing.T) {
 		n := uint64(0)
 		for ; stop.Err() == nil; n++ {
 			rec, _, err := c.Get(ctx, key, client.Consistent())
-			if want := fmt.Sprint("count ", n); err != nil || n > 0 && string(rec.Value) != want {
+			if want := fmt.Sprint("count ", n); err != nil || (n > 0 && string(rec.Value) != want) {
 				t.Errorf("it holds %q, want %q: %v", rec.Value, want, err)
 				break
 			}

@@ -68,7 +68,7 @@ func (l *Lock) applyKeepingValue(ctx context.Context, verb command.Verb, holder 
 	for {
 		rec, _, err := l.c.Get(ctx, l.Key, Consistent())
 		missing := errors.Is(err, command.ErrKeyNotFound)
-		if err != nil && !missing || rec.Session != holder {
+		if (err != nil && !missing) || rec.Session != holder {
 			return false, err
 		}
 		same := TxnOp{Verb: command.VerbCheckIndex, Key: l.Key, Index: rec.ModifyRevision}

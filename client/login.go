@@ -326,7 +326,7 @@ func (c *Client) tryAllLoggedIn(ctx context.Context, r request, v any) (response
 		began := time.Now()
 		a, err := c.tryAll(ctx, r, v)
 		waited := time.Since(began)
-		if !c.lostToken(err) || repeated && (r.wait == 0 || waited < minRetryDelay) {
+		if !c.lostToken(err) || (repeated && (r.wait == 0 || waited < minRetryDelay)) {
 			return a, err
 		}
 		q, _ := url.ParseQuery(string(r.query)) // the client has encoded it

@@ -34,7 +34,7 @@ func TestOnce_IsNotRetriedInARebuiltCluster(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.seen.note(7)
-		if _, _, err := c.Put(t.Context(), "k", nil, Once()); !errors.Is(err, want) || want != nil && writes.Load() != 1 {
+		if _, _, err := c.Put(t.Context(), "k", nil, Once()); !errors.Is(err, want) || (want != nil && writes.Load() != 1) {
 			t.Errorf("at revision %d: %v after %d attempts", revision, err, writes.Load())
 		}
 		c.Close()

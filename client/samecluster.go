@@ -113,7 +113,7 @@ func (f *follower) survey(ctx context.Context) {
 		var requests sync.WaitGroup
 		for _, s := range *f.c.servers.Load() {
 			served, other := f.c.cluster.state(s.address)
-			if _, skip := refused.Load(s.address); other || !served && !skip {
+			if _, skip := refused.Load(s.address); other || (!served && !skip) {
 				requests.Go(func() {
 					e := f.c.endpoint(s)
 					s := e.aside()

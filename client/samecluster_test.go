@@ -112,7 +112,7 @@ func TestFollowers_StayWithTheirCluster(t *testing.T) {
 					}
 				})
 				synctest.Wait()
-				if got := strings.Join(slices.Compact(keys), " "); got != tc.want || tc.warns && !warned {
+				if got := strings.Join(slices.Compact(keys), " "); got != tc.want || (tc.warns && !warned) {
 					t.Errorf("%s, %s: followed %q, want %q; warned: %v", name, kind, got, tc.want, warned)
 				}
 			})
@@ -185,7 +185,7 @@ func TestLock_StaysWithItsClusterWhileItWaits(t *testing.T) {
 			if err == nil {
 				_ = l.Unlock(ctx)
 			}
-			if granted != tc.want || tc.want == "" && !strings.Contains(fmt.Sprint(err), "another cluster") {
+			if granted != tc.want || (tc.want == "" && !strings.Contains(fmt.Sprint(err), "another cluster")) {
 				t.Errorf("%s: granted by %q, want %q: %v", name, granted, tc.want, err)
 			}
 		})

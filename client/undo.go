@@ -38,7 +38,7 @@ func (c *Client) ListInBackup(ctx context.Context, prefix string, revision uint6
 	o := read([]ReadOption{Stale(), InBackup()})
 	o.query.Set("recurse", "")
 	changes, a, err := c.changes(ctx, "/v1/history/"+prefix, Span{To: revision}, o)
-	if errors.Is(err, command.ErrKeyNotFound) || err == nil && a.meta.Oldest > revision { // The response is the history of one key.
+	if errors.Is(err, command.ErrKeyNotFound) || (err == nil && a.meta.Oldest > revision) { // The response is the history of one key.
 		return nil, a.meta, errors.New("this node is too old to read a prefix from the backup")
 	}
 	records := make([]command.Record, len(changes))

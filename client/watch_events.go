@@ -63,7 +63,7 @@ func (e *eventReader) next() error {
 		switch string(field) {
 		case "":
 			e.comment = string(value)
-			e.replaying = string(value) == "replaying" || e.replaying && string(value) != "replayed"
+			e.replaying = string(value) == "replaying" || (e.replaying && string(value) != "replayed")
 		case "id":
 			id = string(value)
 		case "event":

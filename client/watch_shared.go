@@ -127,7 +127,7 @@ func (w *watcher) join(ctx context.Context) bool {
 	}
 	s := g.stream
 	next := 1 + slices.IndexFunc(s.recent, func(e *Event) bool { return markOf(e).equal(w.last) })
-	if s.cluster != w.cluster || next == 0 && !s.before.equal(w.last) {
+	if s.cluster != w.cluster || (next == 0 && !s.before.equal(w.last)) {
 		return false
 	}
 	// The token may have lost the right to read events that were sent before the watch began.

@@ -178,7 +178,7 @@ func (c Coverage) search(i int, want Selector, in Searcher) (found Found, ok boo
 // endsAt reports whether the interval's last revision is known to have been the current state at
 // time t.
 func (i *Interval) endsAt(t time.Time) bool {
-	return t.Equal(i.Last.Time) && !i.Until.IsZero() || t.After(i.Last.Time) && t.Before(i.Until)
+	return (t.Equal(i.Last.Time) && !i.Until.IsZero()) || (t.After(i.Last.Time) && t.Before(i.Until))
 }
 
 // rivals finds further candidates for the state at time t after a rollback. Each of the given

@@ -61,7 +61,7 @@ func (c Coverage) extend(before Coverage) Interval {
 func (c Coverage) SameShape(o Coverage) bool {
 	for i := range min(len(c), len(o)) {
 		if !c[i].SameTimeline(&o[i]) || c[i].First.Revision != o[i].First.Revision || c[i].Repaired != o[i].Repaired ||
-			i < len(c)-1 && c[i].Last.Revision != o[i].Last.Revision {
+			(i < len(c)-1 && c[i].Last.Revision != o[i].Last.Revision) {
 			return false
 		}
 	}

@@ -71,7 +71,7 @@ func TestCoverageFind_RejectsUncoveredOrAmbiguousSelectors(t *testing.T) {
 		{command.Selector{Revision: 5}, "Restorable: timeline 1, revisions 1 to 4"},
 	} {
 		found, _, err := all.coverage().Find(test.want, all)
-		if err != nil && (!errors.Is(err, command.ErrNoPointInTime) || !strings.Contains(err.Error(), test.result)) || err == nil && found.Lineage != test.result {
+		if (err != nil && (!errors.Is(err, command.ErrNoPointInTime) || !strings.Contains(err.Error(), test.result))) || (err == nil && found.Lineage != test.result) {
 			t.Errorf("%+v: got %q, %v; want %s", test.want, found.Lineage, err, test.result)
 		}
 	}

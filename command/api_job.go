@@ -140,7 +140,7 @@ func (s *JobSpec) IsPreview() bool { return s.Kind == JobCompare && s.Mode != ""
 
 // DeletesAbsent reports whether the job deletes keys only because the source lacks them: all such keys, or those in Keys.
 func (s *JobSpec) DeletesAbsent() bool {
-	return s.Replace || s.Kind == JobSend && s.Mode == ModeRepair && s.FirstRevision == 0
+	return s.Replace || (s.Kind == JobSend && s.Mode == ModeRepair && s.FirstRevision == 0)
 }
 
 // Prunes reports whether the job begins by deleting every key of the target that the source lacks.

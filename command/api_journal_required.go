@@ -117,7 +117,7 @@ func (r JournalRequirement) AppliesTo(c Command) bool {
 		if op.Verb == VerbRenew && op.TTL == 0 {
 			continue
 		}
-		if op.Verb.Writes() && (strings.HasPrefix(op.Key, r.Prefix) || op.Verb.IsTree() && strings.HasPrefix(r.Prefix, op.Key)) {
+		if op.Verb.Writes() && (strings.HasPrefix(op.Key, r.Prefix) || (op.Verb.IsTree() && strings.HasPrefix(r.Prefix, op.Key))) {
 			return true
 		}
 	}

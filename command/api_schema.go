@@ -75,7 +75,7 @@ type SchemaCheck struct {
 func ValidatedOps(c Command) iter.Seq2[int, TxnOp] {
 	return func(yield func(int, TxnOp) bool) {
 		for i := 0; c != nil; i++ {
-			if op, ok := c.op(i); !ok || op.Verb.Puts() && !exemptFromSchemas(c, i) && !yield(i, op) {
+			if op, ok := c.op(i); !ok || (op.Verb.Puts() && !exemptFromSchemas(c, i) && !yield(i, op)) {
 				return
 			}
 		}

@@ -83,8 +83,8 @@ func TestOps_CoverEveryChangeThatACommandMakes(t *testing.T) {
 		for _, change := range changesOf(t, c) {
 			key, declared := change.Record.Key, false
 			for op := range command.Ops(c) {
-				matches := op.Key == key || op.Verb.IsTree() && strings.HasPrefix(key, op.Key)
-				declared = declared || matches && op.Verb.Writes() && op.Verb.Deletes() == change.Deleted
+				matches := op.Key == key || (op.Verb.IsTree() && strings.HasPrefix(key, op.Key))
+				declared = declared || (matches && op.Verb.Writes() && op.Verb.Deletes() == change.Deleted)
 			}
 			if wrote[c.Kind()] = true; !declared {
 				t.Errorf("%T changed %q (deleted: %t) without declaring that", c, key, change.Deleted)

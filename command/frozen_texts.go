@@ -233,7 +233,7 @@ func (r *KeyResult) Explain(reason Reason) {
 // Is reports whether the result has the given reason, even if it comes from a release that sends none.
 func (r *KeyResult) Is(reason Reason) bool {
 	detail, known := keyDetails[reason]
-	return r.Reason == reason || r.Reason == "" && known && strings.HasPrefix(r.Detail, detail)
+	return r.Reason == reason || (r.Reason == "" && known && strings.HasPrefix(r.Detail, detail))
 }
 
 // DivergedReason is the reason that a diverged member gives for being degraded. Older leaders match it, so it must not change.

@@ -114,7 +114,7 @@ type PausedKeys struct {
 }
 
 func (k *PausedKeys) contains(key string) bool {
-	return string(k.Key) == key || k.IsPrefix && Scope{Prefix: string(k.Key), Except: k.Except}.Contains(key)
+	return string(k.Key) == key || (k.IsPrefix && Scope{Prefix: string(k.Key), Except: k.Except}.Contains(key))
 }
 
 // GiveUpTime returns the time that the session's client needs to give up its locks after it has lost

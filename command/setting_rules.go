@@ -158,7 +158,7 @@ func WitnessedSettings() []SettingRules {
 
 // SurvivesRebuild reports whether a cluster that is rebuilt from a snapshot file takes the file's value.
 func (r *SettingRules) SurvivesRebuild(value []byte) bool {
-	return r.Restore.ReadsFile() || r.rebuildTakes != nil && r.rebuildTakes(value)
+	return r.Restore.ReadsFile() || (r.rebuildTakes != nil && r.rebuildTakes(value))
 }
 
 func anyValue([]byte) bool { return true }
@@ -172,5 +172,5 @@ func IsSettingOfOneToken(name string) bool { return RulesOfSetting(name).caching
 // remembers that a token is unknown.
 func OutdatesSettings(name string, created bool) bool {
 	caching := RulesOfSetting(name).caching
-	return caching == cached || caching == cachedPerToken && !created
+	return caching == cached || (caching == cachedPerToken && !created)
 }

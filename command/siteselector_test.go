@@ -38,7 +38,7 @@ func TestValidateSiteSelector_SaysWhatIsWrong(t *testing.T) {
 		strings.Repeat("a", 300):    "the limit",
 	} {
 		err := command.ValidateSiteSelector(selector)
-		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("ValidateSiteSelector(%q) = %v, want %q", selector, err, want)
 		}
 	}

@@ -65,7 +65,7 @@ func (c *Stage) validate() error      { return validName("archive id", c.ID) }
 func (c *Restore) validate() error    { return validName("archive id", c.ID) }
 
 func (c *SessionCreate) validate() error {
-	if s := &c.Session; strings.Contains(s.ID, "/") || len(s.ServiceChecks) > 0 && !json.Valid(s.ServiceChecks) {
+	if s := &c.Session; strings.Contains(s.ID, "/") || (len(s.ServiceChecks) > 0 && !json.Valid(s.ServiceChecks)) {
 		return ErrInvalidCommand.With("session %q", s.ID)
 	}
 	return validName("session id", c.Session.ID)

@@ -10,7 +10,7 @@ func TestVerbs_EachHasARowAtItsNumber(t *testing.T) {
 			t.Errorf("verb %d has the row %+v", uint8(v), row)
 		}
 		names[row.name] = true
-		if named, ok := VerbNamed(row.name); ok != row.inAPI || ok && named != v {
+		if named, ok := VerbNamed(row.name); ok != row.inAPI || (ok && named != v) {
 			t.Errorf("VerbNamed(%q) = %v, %v", row.name, named, ok)
 		}
 	}

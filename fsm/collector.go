@@ -63,7 +63,7 @@ func (a *collector) add(op int, rec command.Record) (more bool) {
 		}
 		a.stored = append(a.stored, rec)
 	}
-	return a.wanted && !a.full || a.stores
+	return (a.wanted && !a.full) || a.stores
 }
 
 // result returns the result of a transaction that has succeeded.

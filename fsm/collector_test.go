@@ -45,7 +45,7 @@ func TestTxn_CollectsRecordsOnlyIfAwaited(t *testing.T) {
 			if waits && !over && i >= int(index) {
 				records = 65
 			}
-			if res.Txn != nil && len(res.Txn.Records) != records || errors.Is(res.Err, command.ErrNotAnswered) != over || !res.OK {
+			if (res.Txn != nil && len(res.Txn.Records) != records) || errors.Is(res.Err, command.ErrNotAnswered) != over || !res.OK {
 				t.Errorf("waits %v, entry %d: %v %v, %d records, want %d", waits, i, res.OK, res.Err, len(res.Txn.Records), records)
 			}
 		}

@@ -245,7 +245,7 @@ func FuzzEntriesAtTheirLimits(f *testing.F) {
 		before := cpuTime(t)
 		used := peak(func() { do(commands...) })
 		// Short tests also run under the race detector, which multiplies the CPU time.
-		if took := cpuTime(t) - before; used > bound || took > 5*time.Second && !testing.Short() {
+		if took := cpuTime(t) - before; used > bound || (took > 5*time.Second && !testing.Short()) {
 			t.Errorf("%d commands like %T took %v of CPU time and %d MiB", len(commands), commands[0], took, used>>20)
 		}
 	})

@@ -160,7 +160,7 @@ func mustWait(b *store.Batch, key, session string) (wait bool, left time.Duratio
 		return retainer != session, 0, err
 	}
 	exempt, delayed, err := getExpiring(b, store.SpaceDelays, key)
-	if err != nil || !delayed || session != "" && string(exempt) == session {
+	if err != nil || !delayed || (session != "" && string(exempt) == session) {
 		return false, 0, err
 	}
 	left, err = timeLeft(b, store.SpaceDelays, key)

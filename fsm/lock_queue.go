@@ -110,7 +110,7 @@ func lockOrWait(b *store.Batch, c *command.Lock) (command.Result, error) {
 func joinRefusal(b *store.Batch, c *command.Lock) (*command.Error, error) {
 	if !startsFresh(b, c) {
 		rec, _, err := b.Get(retainedName(c.Session, ""))
-		if withdrawn, n := binary.Uvarint(rec.Value); err != nil || n > 0 && isFresh(b, withdrawn) {
+		if withdrawn, n := binary.Uvarint(rec.Value); err != nil || (n > 0 && isFresh(b, withdrawn)) {
 			return command.ErrBusy.With("the session has just left a queue through another node"), err
 		}
 	}
@@ -213,7 +213,7 @@ func withdraw(b *store.Batch, c *command.Withdraw) (held bool, err error) {
 	if holder == c.Session && leaves && unclaimed {
 		err = passOn(b, c.Key, holder)
 	}
-	return holder == c.Session && !unclaimed || retainer == c.Session, err
+	return (holder == c.Session && !unclaimed) || retainer == c.Session, err
 }
 
 // passOn takes a lock from its holder without a lock-delay, and has the leader advance its queue.

@@ -273,7 +273,7 @@ func TestSettingPut_HonorsCASAndIsNotAKey(t *testing.T) {
 		if err != nil || res.Err != nil || res.OK != step.ok || revision != step.revision || string(value) != step.want {
 			t.Errorf("%+v: %+v, became %q at %d (%v); want %+v", step.command, res, value, revision, err, step)
 		}
-		if v.KVRevision() != 1 || strings.Contains(string(m.record("autopilot").Value), step.want) && step.want != "" {
+		if v.KVRevision() != 1 || (strings.Contains(string(m.record("autopilot").Value), step.want) && step.want != "") {
 			t.Error("a setting is shown as a key")
 		}
 	}

@@ -33,7 +33,7 @@ func writesTo(c command.Command, m *command.Mirror) bool {
 		return false // expireKey deletes no key of a mirror
 	}
 	for op := range command.Ops(c) {
-		if op.Verb.Writes() && (m.Contains(op.Key) || op.Verb.IsTree() && m.Overlaps(command.Scope{Prefix: op.Key})) {
+		if op.Verb.Writes() && (m.Contains(op.Key) || (op.Verb.IsTree() && m.Overlaps(command.Scope{Prefix: op.Key}))) {
 			return command.TraitsOf(c).Mirror != m.ID
 		}
 	}

@@ -89,7 +89,7 @@ func TestOnce_RepeatedTxnReturnsTheOriginalValues(t *testing.T) {
 			t.Fatal(err)
 		}
 		res := m.do(o)
-		if step.kept && (res.Err != nil || formatResult(res.Txn) != want) || !step.kept && !errors.Is(res.Err, command.ErrCompacted) || res.Revision != 4 {
+		if (step.kept && (res.Err != nil || formatResult(res.Txn) != want)) || (!step.kept && !errors.Is(res.Err, command.ErrCompacted)) || res.Revision != 4 {
 			t.Errorf("compacted at %d: %+v %+v", step.point, res, res.Txn)
 		}
 	}

@@ -71,7 +71,7 @@ func TestExpire_IsPunctualAfterAnySequenceOfWrites(t *testing.T) {
 				}
 			}
 			rec, _ := m.s.Get(key)
-			if at, ok := deadlines[key]; len(queue) != len(deadlines) || ok != (rec.TTL != 0) || at != 0 && rec.Expires.IsZero() {
+			if at, ok := deadlines[key]; len(queue) != len(deadlines) || ok != (rec.TTL != 0) || (at != 0 && rec.Expires.IsZero()) {
 				t.Fatalf("round %d, step %d: got %+v and the queue %v, but the deadlines are %v", round, step, rec, queue, deadlines)
 			}
 		}

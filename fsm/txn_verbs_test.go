@@ -27,7 +27,7 @@ func TestTxn_HandlesEveryVerb(t *testing.T) {
 					op.Index = m.must(txnOf(lock)).Revision
 				}
 				res := m.do(txnOf(op))
-				succeeded = succeeded || res.Err == nil && len(res.Txn.Errors) == 0
+				succeeded = succeeded || (res.Err == nil && len(res.Txn.Errors) == 0)
 			}
 			if !succeeded {
 				t.Error("it fails for both keys")

@@ -80,7 +80,7 @@ func TestLogin_TokensLeaveNothingBehind(t *testing.T) {
 			t.Errorf("%s: the token gets %d", name, w.Code)
 		}
 		logins := s.stored(command.SettingsOfLogins)
-		if s.stored("acl/")-logins != before || s.stored(command.SettingsOfLogins+"token/") > 0 || name == "method" && logins > 0 {
+		if s.stored("acl/")-logins != before || s.stored(command.SettingsOfLogins+"token/") > 0 || (name == "method" && logins > 0) {
 			t.Errorf("%s: settings are left", name)
 		}
 	}

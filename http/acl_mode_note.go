@@ -12,7 +12,7 @@ import (
 // answer from before the restart, so that a site that is cut off keeps serving.
 func (s *Server) isLeaderIgnoringTokens() bool {
 	answer, notes := s.enforcement.ofLeader.Load(), s.cfg.ACL.Notes
-	return answer == leaderIgnoresTokens || answer == 0 && notes != nil && notes.ACLNote() == command.ACLsIgnored
+	return answer == leaderIgnoresTokens || (answer == 0 && notes != nil && notes.ACLNote() == command.ACLsIgnored)
 }
 
 // updateACLNote rules out a downgrade that would expose this node's keys even with unchanged flags. It also

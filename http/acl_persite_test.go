@@ -202,7 +202,7 @@ func TestPutToken_NamesTheEdgesThatRejectARootForEachSite(t *testing.T) {
 	} {
 		var token tokenReply
 		s.json(&token, s.root, "PUT", "/v1/acl/token", "{"+fields+"}")
-		if got := strings.Join(token.Warnings, ""); (got == "") != (want == "") || want != "" && !strings.Contains(got, ": "+want+";") {
+		if got := strings.Join(token.Warnings, ""); (got == "") != (want == "") || (want != "" && !strings.Contains(got, ": "+want+";")) {
 			t.Errorf("%s: got %q, want the edges %q", fields, got, want)
 		}
 	}

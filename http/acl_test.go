@@ -188,7 +188,7 @@ func TestToken_EnforcesSiteAndAddressBindings(t *testing.T) {
 		var token tokenReply
 		s.json(&token, s.root, "PUT", "/v1/acl/token", `{"Policies": [{"Name": "global-management"}], `+body+`}`)
 		for range 2 { // the second request uses the cached token
-			if got := asked(token, "10.1.2.3:1"); rejection == "" && got != "[]" || !strings.Contains(got, rejection) {
+			if got := asked(token, "10.1.2.3:1"); (rejection == "" && got != "[]") || !strings.Contains(got, rejection) {
 				t.Errorf("%s: %s", body, got)
 			}
 		}

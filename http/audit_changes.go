@@ -87,7 +87,7 @@ func (x *Exchange) memberForAudit(id, address string) auditedMember {
 	}
 	health, _ := x.s.status.LocalHealth()
 	for _, m := range health.Members {
-		if id != "" && (m.ID == id || m.Name == id) || address != "" && m.Address == address {
+		if (id != "" && (m.ID == id || m.Name == id)) || (address != "" && m.Address == address) {
 			found = auditedMember{m.ID, m.Name, m.Site, m.Role, m.Address}
 		}
 	}

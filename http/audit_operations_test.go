@@ -54,8 +54,8 @@ func TestOperatorActions_AreLoggedOnceIfTheySucceed(t *testing.T) {
 		log.Reset()
 		ask(t, s, c.method, c.target, c.body, "X-Consul-Token", root.SecretID)
 		got := log.String()
-		if c.want == "" && got != "" ||
-			c.want != "" && (strings.Count(got, "\n") != 1 || !strings.Contains(got, "[INFO]  "+c.want) || !strings.Contains(got, "accessor="+root.AccessorID)) {
+		if (c.want == "" && got != "") ||
+			(c.want != "" && (strings.Count(got, "\n") != 1 || !strings.Contains(got, "[INFO]  "+c.want) || !strings.Contains(got, "accessor="+root.AccessorID))) {
 			t.Errorf("%s %s logged %q, want %q", c.method, c.target, got, c.want)
 		}
 	}

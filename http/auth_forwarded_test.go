@@ -48,7 +48,7 @@ func TestAuthorize_TakesOnlyASecretAsProofFromARemoteNode(t *testing.T) {
 		"a journal's report":             {forwarded{Action: provenance.ActionJournal}, "acl:write"},
 	} {
 		author, err := s.Authorize(t.Context(), &test.f)
-		if test.rejection == "" && err != nil || test.rejection != "" && (!errors.Is(err, command.ErrForbidden) || !strings.Contains(err.Error(), test.rejection)) {
+		if (test.rejection == "" && err != nil) || (test.rejection != "" && (!errors.Is(err, command.ErrForbidden) || !strings.Contains(err.Error(), test.rejection))) {
 			t.Errorf("%s: %v, want %q", name, err, test.rejection)
 		}
 		if err == nil && test.f.Command == own && (author.Accessor.String() != accessor || author.Token == "made up") {

@@ -66,7 +66,7 @@ func TestWaitingRequests_EndWhenTokenExpires(t *testing.T) {
 			s.json(&token, s.root, "PUT", "/v1/acl/token", `{"ExpirationTTL": "70s", "Policies": [{"Name": "global-management"}]}`)
 			began := time.Now()
 			w := ask(t, s, "GET", path, nil, "X-Consul-Token", token.SecretID)
-			if took := time.Since(began); took != 70*time.Second || w.Code != 403 && !strings.HasSuffix(path, "stream") {
+			if took := time.Since(began); took != 70*time.Second || (w.Code != 403 && !strings.HasSuffix(path, "stream")) {
 				t.Errorf("%s: %d after %v", path, w.Code, took)
 			}
 		})

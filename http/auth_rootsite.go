@@ -51,7 +51,7 @@ func (x *Exchange) checkTokenSite(rt *route) error {
 		return err
 	}
 	who := x.Identity()
-	if !who.DependsOnSite() || !who.PerSite && headerValue(x.Request.Header, headerRootSite) == "" && !proxied(x.Request.Header) {
+	if !who.DependsOnSite() || (!who.PerSite && headerValue(x.Request.Header, headerRootSite) == "" && !proxied(x.Request.Header)) {
 		return nil
 	}
 	if named == "" && !who.IsForOneSite() {
@@ -71,7 +71,7 @@ func (x *Exchange) checkUnnamedSite(rt *route) error {
 		return nil // The guard compares the permissions for each key and session that the request names.
 	}
 	lists := !hasRoot && x.listsBySite(rt)
-	if expected == unknownRootSite || expected == firstRootSite && hasRoot || lists {
+	if expected == unknownRootSite || (expected == firstRootSite && hasRoot) || lists {
 		x.describeSite()
 	}
 	switch err := x.requireRootSite("token's secret"); {

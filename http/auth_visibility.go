@@ -136,7 +136,7 @@ func (x *Exchange) checkExport(prefix string, revision uint64) error {
 // Two things are hidden from all other clients: diagnostics that can name a key, and lineages. A
 // lineage is a hash of all changes, so a client could use it to confirm a guessed value.
 func (x *Exchange) SeesEverything() bool {
-	return x.guard == nil || x.Root() == "" && (x.MayReadTree("") || x.guard.Identity().May(acl.Write, acl.ACL, ""))
+	return x.guard == nil || (x.Root() == "" && (x.MayReadTree("") || x.guard.Identity().May(acl.Write, acl.ACL, "")))
 }
 
 // RedactedProblem replaces a diagnostic message that may name keys.

@@ -65,7 +65,7 @@ type edgeView struct {
 
 // within calls read if the view may serve the key or prefix.
 func (v edgeView) within(prefix string, listing bool, read func() error) error {
-	if v.subset.Covers(prefix) || listing && v.held {
+	if v.subset.Covers(prefix) || (listing && v.held) {
 		return read()
 	}
 	return command.ErrOutsideSubset.With("it holds %v", v.subset)

@@ -157,5 +157,5 @@ func (x *Exchange) whileListed(dismissed <-chan struct{}, wait func(context.Cont
 		}
 		cancel()
 	}()
-	return wait(ctx) || ctx.Err() != nil && x.Context().Err() == nil
+	return wait(ctx) || (ctx.Err() != nil && x.Context().Err() == nil)
 }

@@ -104,7 +104,7 @@ func TestHeld_LimitsListingsOnlyAtEdges(t *testing.T) {
 	for _, format := range listings {
 		target := fmt.Sprintf(format, "")
 		w := ask(t, edge, "GET", target+"&held", nil)
-		if body := w.Body.String(); w.Code != 200 || strings.Contains(body, "out/") || !strings.Contains(body, "in/") && body != `{"Keys":1,"Bytes":5}` {
+		if body := w.Body.String(); w.Code != 200 || strings.Contains(body, "out/") || (!strings.Contains(body, "in/") && body != `{"Keys":1,"Bytes":5}`) {
 			t.Errorf("%s: %d %s", target, w.Code, body)
 		}
 		wantHeaders(t, w, headerHeld, "true")

@@ -49,7 +49,7 @@ func (x *Exchange) AsksForEffects() bool {
 // ReviewIn is like Review, for a handler that has a consistent view open. If view is nil, it opens one when necessary.
 func (x *Exchange) ReviewIn(view command.View, find func(*command.Plan) error, accepted ...command.EffectKind) error {
 	allowed, asked, err := x.allowedEffects()
-	if err != nil || x.effects == CheckedOnRequest && !asked {
+	if err != nil || (x.effects == CheckedOnRequest && !asked) {
 		return err
 	}
 	plan := command.Plan{Effects: []command.Effect{}}
@@ -57,7 +57,7 @@ func (x *Exchange) ReviewIn(view command.View, find func(*command.Plan) error, a
 	if plan.Unchecked != "" {
 		x.SetHeader("X-Holdfast-Unchecked", "true")
 	}
-	if err != nil || len(plan.Effects) == 0 && x.effects != onlyChecked {
+	if err != nil || (len(plan.Effects) == 0 && x.effects != onlyChecked) {
 		return err
 	}
 	readSetting := func(v command.View) error {

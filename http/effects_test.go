@@ -75,7 +75,7 @@ func TestKeyRoutes_ReportRefuseAndAcceptEffects(t *testing.T) {
 			try := func(query string, refused bool) {
 				t.Helper()
 				writes = 0
-				if w := ask(t, s, method, "/v1/"+path+query, c.body); refused && (w.Code != 409 || writes > 0) || !refused && w.Code != 200 {
+				if w := ask(t, s, method, "/v1/"+path+query, c.body); (refused && (w.Code != 409 || writes > 0)) || (!refused && w.Code != 200) {
 					t.Errorf("%q: %d %s after %d writes", query, w.Code, w.Body, writes)
 				}
 			}

@@ -140,7 +140,7 @@ func (n *fakeNode) apply(c command.Command) command.Result {
 		}
 		n.history = append(n.history, c)
 		n.wake(func(t command.Target) bool { // the woken reader runs once mu is released
-			return t.Kind == command.TargetKey && t.Key == r.Key || t.Kind == command.TargetPrefix && strings.HasPrefix(r.Key, t.Key)
+			return (t.Kind == command.TargetKey && t.Key == r.Key) || (t.Kind == command.TargetPrefix && strings.HasPrefix(r.Key, t.Key))
 		})
 	}
 	put := func(r command.Record) {

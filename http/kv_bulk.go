@@ -239,7 +239,7 @@ func (up *upload) read(prefix string, hasSchemas bool) error {
 	)
 	small, began := up.x.hasSmallBody(), time.Now()
 	// An edge would have to send a large body over its link before it could report any progress.
-	whole := small || hasSchemas && up.x.Request.ContentLength > 0 && !up.x.s.IsEdge()
+	whole := small || (hasSchemas && up.x.Request.ContentLength > 0 && !up.x.s.IsEdge())
 	hand := func() {
 		whole = whole && bytes+len(group)*heldRecordBytes < maxHeldBytes && (small || time.Since(began) < maxHeldTime)
 		if whole {

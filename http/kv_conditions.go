@@ -47,7 +47,7 @@ func (x *Exchange) clientHasTag(tag string) bool { return listsTag(x.Request.Hea
 // satisfiesIfMatch reports whether a read of one key has no If-Match header, or found a key that the header lists.
 func (x *Exchange) satisfiesIfMatch(tag string, found bool) bool {
 	lists := x.Request.Header[ifMatch]
-	return lists == nil || found && listsTag(lists, tag)
+	return lists == nil || (found && listsTag(lists, tag))
 }
 
 // listsTag reports whether the values of a conditional header include an entity tag.

@@ -70,7 +70,7 @@ func (x *Exchange) readList(v command.View) (err error) {
 	}
 	// Listing the key names of an empty store returns an empty list. Any other empty listing is a
 	// 404.
-	r.found = r.to.count > 0 || r.key == "" && x.Query.Has(ParamKeys)
+	r.found = r.to.count > 0 || (r.key == "" && x.Query.Has(ParamKeys))
 	if r.to.count == 0 {
 		x.keepWaitingIfAbsent(v, x.prefixStayedEmpty)
 	}

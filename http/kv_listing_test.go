@@ -54,7 +54,7 @@ func TestListing_ServesAllPagesFromOneRevision(t *testing.T) {
 		case strings.Contains(query, "after"):
 			want = 2000
 		}
-		if len(items) != want || strings.HasPrefix(query, "recurse") && pages < 5 {
+		if len(items) != want || (strings.HasPrefix(query, "recurse") && pages < 5) {
 			t.Errorf("%s: %d items in %d pages, want %d", query, len(items), pages, want)
 		}
 		wantHeaders(t, w, "X-Holdfast-More", more, "X-Consul-Index", "1", "Content-Type", "application/json")

@@ -316,7 +316,7 @@ func (t *txn) checksLockInDoubt(v command.View, stale bool) bool {
 		pause, _, _ := command.ReadLockPause(v)
 		s, _ := v.Session(op.Session)
 		rec, _ := v.Get(op.Key)
-		return pause.Expires(s) || pause.End(op.Key) >= command.Never || !stale && v.Revision() >= cmp.Or(s.CreateRevision, rec.ModifyRevision)+command.MinJump
+		return pause.Expires(s) || pause.End(op.Key) >= command.Never || (!stale && v.Revision() >= cmp.Or(s.CreateRevision, rec.ModifyRevision)+command.MinJump)
 	})
 }
 

@@ -253,7 +253,7 @@ func TestTxn_PreservesOrRejectsEveryKeyByte(t *testing.T) {
 			w := ask(t, newTestServer(t, n), "PUT", "/v1/txn", `[{"KV":{"Verb":"set","Key":"k`+row.written+`k"}}]`)
 			switch {
 			case w.Code == 400 && len(n.proposed) == 0:
-				if (c >= ' ' && c < 0x7f || c >= 0xa0) && row.written == escaped {
+				if ((c >= ' ' && c < 0x7f) || c >= 0xa0) && row.written == escaped {
 					t.Errorf("%s was refused: %s", row.written, w.Body)
 				}
 			case w.Code == 200 && len(n.proposed) == 1:

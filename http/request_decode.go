@@ -136,7 +136,7 @@ func ClientError(err error) error {
 			where += ": "
 		}
 		return errors.New(where + kind.Value + " where " + jsonTypeName(kind.Type) + " is expected")
-	case err == io.ErrUnexpectedEOF || errors.As(err, &syntax) && strings.HasPrefix(syntax.Error(), "unexpected end"):
+	case err == io.ErrUnexpectedEOF || (errors.As(err, &syntax) && strings.HasPrefix(syntax.Error(), "unexpected end")):
 		return errors.New("the JSON is incomplete")
 	case syntax != nil:
 		return errors.New(syntax.Error() + " (byte " + strconv.FormatInt(syntax.Offset, 10) + ")")

@@ -270,9 +270,9 @@ func tryOptions(t *testing.T, rt route, declared []string) {
 	for _, option := range slices.Concat(paramNames[:], headers) {
 		p, isParam := paramsByName[option]
 		reads := slices.Contains(declared, option)
-		accepts := reads || slices.Contains(declared, "~"+option) || isParam && !checked.has(p)
+		accepts := reads || slices.Contains(declared, "~"+option) || (isParam && !checked.has(p))
 		if accepts && !reads {
-			if isParam && rt.rejected.has(p) || !isParam && strings.HasPrefix(optionAsker(t, rt)(option).Body.String(), "Unsupported") {
+			if (isParam && rt.rejected.has(p)) || (!isParam && strings.HasPrefix(optionAsker(t, rt)(option).Body.String(), "Unsupported")) {
 				t.Errorf("%s is rejected", option)
 			}
 			continue

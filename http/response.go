@@ -212,7 +212,7 @@ func (x *Exchange) fail(err error) {
 		x.Log().Debug("request failed", "method", x.Request.Method, "path", x.loggablePath(), "error", err)
 	}
 	x.countQuotaRejection(p)
-	if x.overQuota || p.Code == command.ErrOnceFull.Code && x.account != nil {
+	if x.overQuota || (p.Code == command.ErrOnceFull.Code && x.account != nil) {
 		x.DelayRejection()
 	}
 	x.resetReply()

@@ -51,7 +51,7 @@ func TestRollouts_AreLimitedWithoutAccessToTheSourceAndAllTargets(t *testing.T) 
 		for _, r := range [][2]string{{"PUT", "/r/rollback"}, {"DELETE", "/r"}, {"GET", "/r"}, {"GET", ""}} {
 			shown.WriteString(ask(t, s, r[0], rolloutsPath+r[1], nil, "X-Consul-Token", token).Body.String())
 		}
-		if leader.changes != want || rules == targets && strings.Contains(shown.String(), "vault") {
+		if leader.changes != want || (rules == targets && strings.Contains(shown.String(), "vault")) {
 			t.Errorf("%s: %d changes, want %d; the responses are %s", rules, leader.changes, want, &shown)
 		}
 	}

@@ -385,7 +385,7 @@ func (s *Server) fastConfig(handlers map[string]fastconn.Handler) fastconn.Confi
 // request line.
 func otherProtocol(read []byte) bool {
 	const handshake = 0x16
-	return len(read) > 0 && read[0] == handshake || bytes.HasPrefix(read, []byte("HFDT"))
+	return (len(read) > 0 && read[0] == handshake) || bytes.HasPrefix(read, []byte("HFDT"))
 }
 
 // fastListener accepts connections, applies the connection limits, and passes the connections to

@@ -31,7 +31,7 @@ func TestRoutes_RequireTheirACLRule(t *testing.T) {
 // not. Both are empty if any token is enough.
 func rulesFor(t *testing.T, method, path string) (right, weak string) {
 	area := strings.Split(strings.TrimPrefix(path, "/v1"), "/")[1]
-	if path == ACLModePath && method == "GET" || area == "sites" || area == "revision" || area == "lag" || area == "conditions" || area == "syntax" || area == "replicas" || path == "/v1/edges" || path == "/v1/agent/members" || path == "/v1/site-policies" || path == "/v1/site-labels" {
+	if (path == ACLModePath && method == "GET") || area == "sites" || area == "revision" || area == "lag" || area == "conditions" || area == "syntax" || area == "replicas" || path == "/v1/edges" || path == "/v1/agent/members" || path == "/v1/site-policies" || path == "/v1/site-labels" {
 		return "", ""
 	}
 	switch {
@@ -46,7 +46,7 @@ func rulesFor(t *testing.T, method, path string) (right, weak string) {
 		area = "agent"
 	}
 	enough, less := "write", "read"
-	if method == "GET" && area != "snapshot" || area == "journaled" || area == "plan" || area == "validate" || area == "report" {
+	if (method == "GET" && area != "snapshot") || area == "journaled" || area == "plan" || area == "validate" || area == "report" {
 		enough, less = "read", "deny"
 	}
 	for rule, areas := range map[string][]string{

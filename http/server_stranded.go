@@ -119,5 +119,5 @@ func (x *Exchange) refusesRead(o command.ReadOptions) bool {
 	if !x.goesElsewhere() || x.Request.Method != nethttp.MethodGet || x.Writer.Written() {
 		return false
 	}
-	return o.Mode == command.ReadConsistent || o.Mode == command.ReadDefault && x.s.readiness.dismissing.Load()
+	return o.Mode == command.ReadConsistent || (o.Mode == command.ReadDefault && x.s.readiness.dismissing.Load())
 }

@@ -57,7 +57,7 @@ func TestUnreadyVoter_DismissesOnlyRequestsThatNeedCurrentData(t *testing.T) {
 			began := time.Now()
 			status := r.finish(t, strings.Replace(row.target, "NOW", fmt.Sprint(r.n.revision), 1))
 			took := time.Since(began)
-			if ended := took <= strandedAfter+readinessInterval; ended != (row.status != 0) || ended && (status != row.status || took < time.Second) {
+			if ended := took <= strandedAfter+readinessInterval; ended != (row.status != 0) || (ended && (status != row.status || took < time.Second)) {
 				t.Fatalf("%s at a %s: status %d after %v", row.target, row.state, status, took)
 			}
 			if row.status == 0 || strings.HasSuffix(row.target, "stream") { // HTTP/2 resets only the stream

@@ -248,7 +248,7 @@ func TestTimeouts_AllowResponseAfterLongWait(t *testing.T) {
 			inVirtualTime(t, n, func(t *testing.T, c net.Conn) {
 				_, _ = io.WriteString(c, request)
 				res, err := nethttp.ReadResponse(bufio.NewReader(c), nil)
-				if err != nil || res.StatusCode != 200 && res.StatusCode != 404 {
+				if err != nil || (res.StatusCode != 200 && res.StatusCode != 404) {
 					t.Fatalf("%+v %v", res, err)
 				}
 				_, _ = io.Copy(io.Discard, res.Body)

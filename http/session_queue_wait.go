@@ -102,7 +102,7 @@ func (w *lockWaiter) attempt() (held, again bool, err error) {
 
 // hasLeft reports whether err means that the session has left the queue, or has ended, during the request.
 func (w *lockWaiter) hasLeft(err error) bool {
-	return errors.Is(err, command.ErrKeyNotFound) || w.unlist != nil && errors.Is(err, command.ErrInvalidSession)
+	return errors.Is(err, command.ErrKeyNotFound) || (w.unlist != nil && errors.Is(err, command.ErrInvalidSession))
 }
 
 // propose proposes the lock. Only the first command of a request joins the queue, so that a later one does
@@ -149,7 +149,7 @@ func (w *lockWaiter) abandon(cause error) (held bool, err error) {
 // isForbidden reports whether this node or the leader has denied a request.
 func isForbidden(err error) bool {
 	p, ok := AsProblem(err)
-	return ok && p.Code == codeForbidden || errors.Is(err, command.ErrForbidden)
+	return (ok && p.Code == codeForbidden) || errors.Is(err, command.ErrForbidden)
 }
 
 // needsUpgrade reports whether a command was rejected because a node is too old for it.

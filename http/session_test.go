@@ -320,7 +320,7 @@ func FuzzSessionBody(f *testing.F) {
 		n := newFakeNode()
 		w := ask(t, newTestServer(t, n), "PUT", "/v1/session/create", string(body))
 		if w.Code != 200 {
-			if w.Code != 400 && w.Code != 413 && (w.Code != 500 || !strings.HasPrefix(w.Body.String(), "Invalid ")) || len(n.proposed) > 0 {
+			if (w.Code != 400 && w.Code != 413 && (w.Code != 500 || !strings.HasPrefix(w.Body.String(), "Invalid "))) || len(n.proposed) > 0 {
 				t.Errorf("%d %q, proposed %+v", w.Code, w.Body, n.proposed)
 			}
 			return

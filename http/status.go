@@ -245,7 +245,7 @@ func (s *Server) getReady(x *Exchange) error {
 	if st.Degraded != "" {
 		x.SetHeader("X-Holdfast-Degraded", strings.Join(strings.Fields(st.Degraded), " "))
 	}
-	if !st.Ready || x.Query.Has(ParamStrict) && (st.Degraded != "" || st.LeaderID == "") {
+	if !st.Ready || (x.Query.Has(ParamStrict) && (st.Degraded != "" || st.LeaderID == "")) {
 		why := cmp.Or(st.NotReadyBecause, st.Degraded, command.ErrNotReady.Message)
 		if st.Ready && st.Degraded == "" {
 			why = "no known leader"

@@ -47,7 +47,7 @@ func (x *Exchange) visibleConditions(all []command.Condition) []command.Conditio
 	visible := make([]command.Condition, len(all))
 	for i, c := range all {
 		kind := condition.KindOf(c)
-		subject, cause := operator, operator || agent && kind.Area == "locks" || c.Node != "" && who.May(acl.Read, acl.Agent, c.Node)
+		subject, cause := operator, operator || (agent && kind.Area == "locks") || (c.Node != "" && who.May(acl.Read, acl.Agent, c.Node))
 		switch {
 		case !kind.Private:
 			cause = cause || kind.Area == "quorum" || kind.Area == "links" || kind.Area == "versions" || condition.IsUnreachable(c) // as in /v1/sites
@@ -56,10 +56,10 @@ func (x *Exchange) visibleConditions(all []command.Condition) []command.Conditio
 		case kind.Area == "limits": // the metrics name the same quotas and owners
 			subject = operator || agent
 		case kind.Area == "access", kind.Area == "settings":
-			cause = who.May(acl.Read, acl.ACL, "") || operator && kind == condition.SecurityChangesLost
+			cause = who.May(acl.Read, acl.ACL, "") || (operator && kind == condition.SecurityChangesLost)
 		default:
 			cause = cause && everything
-			subject = operator || agent && (kind == condition.JournalFailing || kind == condition.RequiredJournalFailing)
+			subject = operator || (agent && (kind == condition.JournalFailing || kind == condition.RequiredJournalFailing))
 		}
 		visible[i] = condition.Redact(c)
 		if subject {

@@ -42,7 +42,7 @@ func TestConditions_ShowDetailsByPermission(t *testing.T) {
 			t.Errorf("%s: conditions are missing from %s", rules, list)
 		}
 		for _, detail := range []string{"NODE", "PREFIX", "JOB", "KEY", "TOKEN"} {
-			if may := strings.Contains(visible, detail); strings.Contains(list, `"`+detail+`"`) != may || !may && strings.Contains(metrics, detail) {
+			if may := strings.Contains(visible, detail); strings.Contains(list, `"`+detail+`"`) != may || (!may && strings.Contains(metrics, detail)) {
 				t.Errorf("%s: the visibility of %s is not %v", rules, detail, may)
 			}
 		}

@@ -80,7 +80,7 @@ func (x *Exchange) blockRead(t command.Target, o command.ReadOptions, evaluate f
 			x.pending.revision, x.pending.history = info.Revision, info.History
 		}
 		lost = lost || info.History != x.pending.history
-		if err == nil && x.knows(*index) && (lost || info.Oldest > x.pending.revision || info.Revision < x.known && x.neverIssued(x.known)) {
+		if err == nil && x.knows(*index) && (lost || info.Oldest > x.pending.revision || (info.Revision < x.known && x.neverIssued(x.known))) {
 			// Stop waiting and respond at once, because the index cannot be trusted to show a
 			// change. There are two cases:
 			//
@@ -100,7 +100,7 @@ func (x *Exchange) blockRead(t command.Target, o command.ReadOptions, evaluate f
 
 // isLost reports whether the index that a client knows may be from a history that the cluster has lost.
 func isLost(v command.View, known, current uint64) bool {
-	return v.Given(known) != nil || max(current, 1) < known && known < max(v.Restored(), v.Advanced())
+	return v.Given(known) != nil || (max(current, 1) < known && known < max(v.Restored(), v.Advanced()))
 }
 
 // knowsLocally reports whether a ready voter's replica has nothing new for the client. The query can then sleep

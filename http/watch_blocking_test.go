@@ -280,7 +280,7 @@ func TestBlockingQuery_ReturnsAfterRestore(t *testing.T) {
 		n.wake(func(command.Target) bool { return true })
 		n.mu.Unlock()
 		for i, status := range []int{200, 404, 200, 200} {
-			if w := all[i].response(t); w.Code != status || status == 200 && w.Body.Len() == 0 {
+			if w := all[i].response(t); w.Code != status || (status == 200 && w.Body.Len() == 0) {
 				t.Errorf("%d: %d %q", i, w.Code, w.Body)
 			}
 		}

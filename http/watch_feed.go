@@ -150,7 +150,7 @@ func (f *feedRequest) checkNextEvent(v command.View) (err error) {
 	} else {
 		err = v.ChangesAfter(f.prefix, f.Pos, f.Pos.Revision+1, func(command.Change) bool { return false })
 	}
-	if errors.Is(err, command.ErrHistoryAway) && !command.IsReplaying(err) || errors.Is(err, command.ErrCorrupt) {
+	if (errors.Is(err, command.ErrHistoryAway) && !command.IsReplaying(err)) || errors.Is(err, command.ErrCorrupt) {
 		return err
 	}
 	return nil // other errors become an event or end the stream later
@@ -201,7 +201,7 @@ func (f *feedRequest) resume(id string) (err error) {
 		n, err = strconv.ParseUint(k, 10, 32)
 		f.Pos.K = uint32(n)
 	}
-	if err != nil || listing && inside {
+	if err != nil || (listing && inside) {
 		return wrong
 	}
 	return nil
@@ -420,7 +420,7 @@ func (f *feedRequest) gather(b []byte) (out []byte, caughtUp bool, err error) {
 		return f.gatherList(b)
 	}
 	out, covered, err := f.x.s.feeds.Collect(&f.Cursor, b, f.x.Root(), f.x.MayRead)
-	if covered || err != nil && !replacesHistory(err) {
+	if covered || (err != nil && !replacesHistory(err)) {
 		return out, len(out) == 0, err
 	}
 	out, err = f.catchUp(b)

@@ -43,7 +43,7 @@ func (x *Exchange) ProposeAndReply(c command.Command, session string) error {
 // forwarded to the owner of a mirror, because the owner cannot wait for this cluster's sites and
 // journals.
 func (x *Exchange) awaitsReplication() bool {
-	return x.Query.Has(ParamJournaled) || x.Query.Has(ParamAwait) && x.Query.Get(ParamAwait) != "none"
+	return x.Query.Has(ParamJournaled) || (x.Query.Has(ParamAwait) && x.Query.Get(ParamAwait) != "none")
 }
 
 // statusOf returns the HTTP status for a write. The argument is false if the write's condition

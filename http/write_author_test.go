@@ -68,7 +68,7 @@ func TestAuthor_RejectsInvalidReason(t *testing.T) {
 	for reason, wants := range map[string]int{strings.Repeat("r", command.MaxReason): 200, strings.Repeat("r", command.MaxReason+1): 400, "gr\xf6\xdfer": 400, "a\u2028b": 400, "\u202edesrever": 400, "a\tb": 400} {
 		for _, s := range []nethttp.Handler{open, closed} {
 			w := ask(t, s, "PUT", "/v1/kv/a", reason, "X-Holdfast-Reason", reason, "X-Consul-Token", closed.root)
-			if w.Code != wants || wants == 400 && !strings.Contains(w.Body.String(), "X-Holdfast-Reason") {
+			if w.Code != wants || (wants == 400 && !strings.Contains(w.Body.String(), "X-Holdfast-Reason")) {
 				t.Errorf("%.20q: %d %s", reason, w.Code, w.Body)
 			}
 		}

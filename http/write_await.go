@@ -170,7 +170,7 @@ func (s *Server) awaitSites(ctx context.Context, set siteSet, revision uint64, w
 		began := time.Now()
 		p, err := s.progressOf(polls, set)
 		// A poll that fails is repeated, because it may only have lost its connection to a member.
-		if _, noSuchSite := AsProblem(err); noSuchSite || err == nil && p.applied() >= revision {
+		if _, noSuchSite := AsProblem(err); noSuchSite || (err == nil && p.applied() >= revision) {
 			return p, err
 		}
 		if err == nil {

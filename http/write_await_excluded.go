@@ -35,7 +35,7 @@ func (x *Exchange) newExcludedSites(set siteSet) *excludedSites {
 	ownSite := x.s.status.Status().Site
 	e, _, _ := ReadFrom(x, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (*excludedSites, error) {
 		policies, err := command.ReadSitePolicies(v)
-		if err != nil || len(policies) == 0 && !x.s.IsEdge() {
+		if err != nil || (len(policies) == 0 && !x.s.IsEdge()) {
 			return nil, err
 		}
 		labels, err := command.ReadSiteLabels(v)
@@ -79,7 +79,7 @@ func (e *excludedSites) add(key string, tree bool) {
 	e.hasKeys = true
 	full := e.root + key
 	holds := func(s command.Subset) bool {
-		return s.Covers(full) || tree && len(s.Intersect(command.Subset{full})) > 0
+		return s.Covers(full) || (tree && len(s.Intersect(command.Subset{full})) > 0)
 	}
 	maps.DeleteFunc(e.subsets, func(_ string, s command.Subset) bool { return holds(s) })
 	if len(e.keys) < maxExcludedKeys && !holds(e.held) {

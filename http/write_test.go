@@ -154,7 +154,7 @@ func TestIdempotencyKey_MustBePrintableAndShort(t *testing.T) {
 	for c := range 256 {
 		n.proposed = nil
 		w := ask(t, s, "PUT", "/v1/kv/a", "v", "Idempotency-Key", "k"+string([]byte{byte(c)})+"k")
-		if printable := c >= ' ' && c <= '~'; printable != (w.Code == 200 && len(n.proposed) == 1) || !printable && (w.Code != 400 || len(n.proposed) > 0) {
+		if printable := c >= ' ' && c <= '~'; printable != (w.Code == 200 && len(n.proposed) == 1) || (!printable && (w.Code != 400 || len(n.proposed) > 0)) {
 			t.Errorf("byte %d: %d %q, proposed %v", c, w.Code, w.Body, n.proposed)
 		}
 	}
@@ -248,7 +248,7 @@ func TestAwait_WorksForEveryKindOfWrite(t *testing.T) {
 			n.setSites(sitesAt(7, 7, 6))
 			n.propose = alwaysResult(command.Result{OK: row.reply != "false", Revision: 7, Txn: &command.TxnResult{}})
 			w := ask(t, newTestServer(t, n), row.method, row.target+"await=all&wait=1s", row.body)
-			if w.Code != 200 || row.reply != "" && w.Body.String() != row.reply {
+			if w.Code != 200 || (row.reply != "" && w.Body.String() != row.reply) {
 				t.Errorf("%s: %d %q", row.target, w.Code, w.Body)
 			}
 			wantHeaders(t, w, "X-Consul-Index", "7", "X-Holdfast-Await", "timeout")

@@ -41,7 +41,7 @@ func (x *Exchange) ValidatorUnder(prefix string) (func(key string, value []byte)
 func (x *Exchange) uploadMeetsSchemas(prefix string) bool {
 	if x.s.validator != nil && x.s.IsEdge() && !x.hasSmallBody() {
 		hasSchemas, err := x.s.validator.Values(x, prefix, nil)
-		return hasSchemas || err != nil && !errors.Is(err, command.ErrNotOnEdge)
+		return hasSchemas || (err != nil && !errors.Is(err, command.ErrNotOnEdge))
 	}
 	validate, err := x.ValidatorUnder(prefix)
 	return err != nil || validate != nil
@@ -56,7 +56,7 @@ func (x *Exchange) validateUpload(prefix string, records []uploaded) error {
 			values, size = append(values, r.KV), size+len(r.Key)+len(r.Value)
 		}
 	}
-	if x.s.validator == nil || len(records) <= chunkPairs && size < chunkBytes {
+	if x.s.validator == nil || (len(records) <= chunkPairs && size < chunkBytes) {
 		return nil
 	}
 	if _, err := x.s.validator.Values(x, prefix, values); !errors.Is(err, command.ErrNotOnEdge) {

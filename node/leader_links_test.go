@@ -176,7 +176,7 @@ func TestLinks_LeadershipMovesToTheVoterThatReachesAll(t *testing.T) {
 					writesResume(t, c.others(nil)...)
 					c.keepsLeader(old)
 					writesResume(t, c.others(nil)...)
-					if h, err := old.n.Load().Health(t.Context()); err != nil || fault.MaxPacket == 1400 && h.FailureTolerance != 0 {
+					if h, err := old.n.Load().Health(t.Context()); err != nil || (fault.MaxPacket == 1400 && h.FailureTolerance != 0) {
 						t.Errorf("failure tolerance %d, %v; the other two voters cannot do without the leader", h.FailureTolerance, err)
 					}
 				})
@@ -453,7 +453,7 @@ func TestRoundTrip_LearnerWorksOverALongLink(t *testing.T) {
 							t.Fatalf("consistent read %d: %v", i, err)
 						}
 						h, err := leader.n.Load().Health(t.Context())
-						if s := e.replica.ReplicaStatus(); s.Status == "cut-off" || s.Degraded != "" || err != nil || i > 0 && !h.Healthy {
+						if s := e.replica.ReplicaStatus(); s.Status == "cut-off" || s.Degraded != "" || err != nil || (i > 0 && !h.Healthy) {
 							t.Fatalf("after write %d the learner is %s (%s); health: %+v, %v", i, s.Status, s.Degraded, h, err)
 						}
 					}

@@ -586,7 +586,7 @@ func TestNew_RecoversLostStateFromTransferAndLog(t *testing.T) {
 		f.stop()
 		f.SetAside()
 		f.start()
-		if s := f.n.Load().Status(); s.Revision < before.Revision || s.Ready && s.Cluster.ID == "" {
+		if s := f.n.Load().Status(); s.Revision < before.Revision || (s.Ready && s.Cluster.ID == "") {
 			t.Errorf("it takes part with %+v, before it had revision %d", s, before.Revision)
 		}
 		c.write("more", "1")

@@ -49,7 +49,7 @@ func TestRestore_GivesNoLockToASecondHolder(t *testing.T) {
 				do := func(w command.Command) bool {
 					t.Helper()
 					res, err := c.followers()[1].n.Load().Propose(t.Context(), w)
-					if err != nil && !errors.Is(err, command.ErrBusy) || res.Err != nil {
+					if (err != nil && !errors.Is(err, command.ErrBusy)) || res.Err != nil {
 						t.Fatalf("%+v: %+v, %v", w, res, err)
 					}
 					return res.OK

@@ -84,7 +84,7 @@ func TestRestore_KeepsOnlyLocksOfLiveSessions(t *testing.T) {
 					if err != nil && !errors.Is(err, command.ErrKeyNotFound) {
 						return err
 					}
-					if rec.Session != want || want != "" && string(rec.Value) != "by "+want {
+					if rec.Session != want || (want != "" && string(rec.Value) != "by "+want) {
 						t.Errorf("%s on %s is %q, held by %q, not by %q", key, m.name, rec.Value, rec.Session, want)
 					}
 				}

@@ -38,7 +38,7 @@ func (m *member) startWithRestarts() {
 	role, home := m.cfg.Self.Role, m.cfg.Home
 	for {
 		m.cfg.Self.Role, m.cfg.Home = role, home
-		if id := m.disk.Identity(); id.Promoted || id.Promotion != nil && id.Promotion.Sealed {
+		if id := m.disk.Identity(); id.Promoted || (id.Promotion != nil && id.Promotion.Sealed) {
 			m.cfg.Self.Role, m.cfg.Home = command.RoleVoter, true
 		}
 		err := m.tryStart(m.t.Context())

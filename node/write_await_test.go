@@ -46,7 +46,7 @@ func TestAwaitWrite_MakesWriteVisibleLocally(t *testing.T) {
 						rec, err = v.Get(key)
 						return err
 					})
-					if err != nil && (value != "" || !errors.Is(err, command.ErrKeyNotFound)) || rec.Session != holder || string(rec.Value) != value {
+					if (err != nil && (value != "" || !errors.Is(err, command.ErrKeyNotFound))) || rec.Session != holder || string(rec.Value) != value {
 						t.Errorf("read after %s at %s: %q held by %q, %v", what, m.name, rec.Value, rec.Session, err)
 					}
 				}

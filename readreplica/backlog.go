@@ -34,7 +34,7 @@ type backlog struct {
 // may wake a waiting client. If so, it returns nil. Otherwise the result may be from the middle of a
 // backlog, and the caller should read again when the channel is closed, which takes at most maxHold.
 func (r *Reader) HoldBack(o command.ReadOptions, info command.ReadInfo, index uint64) (ended <-chan struct{}) {
-	local := o.Mode == command.ReadStale || o.Mode == command.ReadDefault && !r.cfg.AskLeader
+	local := o.Mode == command.ReadStale || (o.Mode == command.ReadDefault && !r.cfg.AskLeader)
 	if !local || !r.node.Learner() || r.node.Paused() {
 		return nil
 	}

@@ -195,7 +195,7 @@ func (r *Replica) probeOnce() {
 		// probe was still useful for reporting this replica's status.
 		return
 	}
-	first := away && r.returning.CompareAndSwap(false, true) || rewound && r.returning.Load()
+	first := (away && r.returning.CompareAndSwap(false, true)) || (rewound && r.returning.Load())
 	ctx := r.waits
 	had, _ := r.state.Applied()
 	r.waiting.Add(1)
@@ -222,7 +222,7 @@ func (r *Replica) probeOnce() {
 // then stores byLog as the node's latest catch-up.
 func (r *Replica) recordCatchUp(returned bool, byLog command.CatchUp) {
 	by := r.node.CatchUp()
-	if before := r.lastCatchUp.Load(); returned && (before == nil && by.Kind == "" || before != nil && by == *before) {
+	if before := r.lastCatchUp.Load(); returned && ((before == nil && by.Kind == "") || (before != nil && by == *before)) {
 		r.node.CaughtUp(byLog)
 		by = byLog
 	}
@@ -233,7 +233,7 @@ func (r *Replica) recordCatchUp(returned bool, byLog command.CatchUp) {
 // time. It returns true if that time is zero.
 func (r *Replica) provenSince(when time.Duration) bool {
 	t, ok := r.proof.get()
-	return when == 0 || ok && t.Monotonic >= when
+	return when == 0 || (ok && t.Monotonic >= when)
 }
 
 // ReplicaStatus returns the replication status of this node.

@@ -265,7 +265,7 @@ func (c contents) same(want contents) error {
 		}
 	}
 	for i, e := range want.entries {
-		if got, ok := c.entries[i]; !ok && i > want.applied || ok && !logtest.Same(&got, &e) {
+		if got, ok := c.entries[i]; (!ok && i > want.applied) || (ok && !logtest.Same(&got, &e)) {
 			return fmt.Errorf("entry %d differs", i)
 		}
 	}

@@ -79,7 +79,7 @@ func (s *State) checkHolds() {
 	written, held := s.current.Load().meta.ChangeBytes, s.transfers.holds.Load() > 0
 	switch {
 	case b.isOverdue():
-		if s.compactedTo(min(b.catchUp, target)) || !held && b.failing.Load() {
+		if s.compactedTo(min(b.catchUp, target)) || (!held && b.failing.Load()) {
 			b.renew(written)
 		}
 		return

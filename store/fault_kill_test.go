@@ -109,7 +109,7 @@ func TestKill_StateAndLogAgree(t *testing.T) {
 
 				d, s, l := killNode(t, dir, kind)
 				first, last, err := l.Bounds()
-				if err != nil || last < known["logged"] || first > known["dropped"]+1 && first > known["flushed"] {
+				if err != nil || last < known["logged"] || (first > known["dropped"]+1 && first > known["flushed"]) {
 					t.Fatalf("the log holds %d to %d, %v; known: %v", first, last, err, known)
 				}
 				index := s.appliedIndex()
@@ -119,7 +119,7 @@ func TestKill_StateAndLogAgree(t *testing.T) {
 				if marker, clean := s.Marker(); marker < known["published"] || marker < index || marker > last || !clean {
 					t.Fatalf("the marker is at %d (clean: %v); known: %v", marker, clean, known)
 				}
-				if term, candidate := vote(l); term < known["voted"] || term > 0 && candidate != killVote(term) {
+				if term, candidate := vote(l); term < known["voted"] || (term > 0 && candidate != killVote(term)) {
 					t.Fatalf("vote for %q in term %d; known: %v", candidate, term, known)
 				}
 				for ; modelled < index; modelled++ {

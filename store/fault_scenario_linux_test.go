@@ -288,7 +288,7 @@ func (l *scenario) apply(t testing.TB, s *State, last uint64) {
 		default:
 			batch = append(batch, l.entry(index))
 		}
-		if len(batch) == 5 || index == last && len(batch) > 0 {
+		if len(batch) == 5 || (index == last && len(batch) > 0) {
 			applyScript(t, s, batch...)
 			batch = nil
 		}
@@ -535,8 +535,8 @@ func (l *scenario) want(t *testing.T, path string, before, after durableFacts) {
 		}
 	}()
 
-	if !found && before.starts > 0 || id.Starts < before.starts ||
-		id.Epoch != before.epoch && id.Epoch != after.epoch || id.ClusterID != before.cluster && id.ClusterID != after.cluster {
+	if (!found && before.starts > 0) || id.Starts < before.starts ||
+		(id.Epoch != before.epoch && id.Epoch != after.epoch) || (id.ClusterID != before.cluster && id.ClusterID != after.cluster) {
 		t.Fatalf("identity %+v, found: %v", id, found)
 	}
 	n.wantLog(before, after)
@@ -604,7 +604,7 @@ func (n *testNode) wantLog(before, after durableFacts) {
 		if err := n.logs.Log.GetLog(i, &e); err != nil {
 			n.t.Fatalf("entry %d of %d to %d: %v", i, first, last, err)
 		}
-		if e.Term != before.terms[i] && e.Term != after.terms[i] || !logtest.Same(&e, logtest.Entry(i, e.Term, scenarioEntrySize)) {
+		if (e.Term != before.terms[i] && e.Term != after.terms[i]) || !logtest.Same(&e, logtest.Entry(i, e.Term, scenarioEntrySize)) {
 			n.t.Fatalf("entry %d is of term %d, not %d or %d, or damaged", i, e.Term, before.terms[i], after.terms[i])
 		}
 	}
@@ -614,7 +614,7 @@ func (n *testNode) wantStable(before, after durableFacts) {
 	n.t.Helper()
 	absent := func(err error) bool { return err != nil && err.Error() == "not found" }
 	term, err := n.logs.Stable.GetUint64([]byte(raftlog.CurrentTermKey))
-	if err != nil && !absent(err) || term != before.term && term != after.term {
+	if (err != nil && !absent(err)) || (term != before.term && term != after.term) {
 		n.t.Fatalf("term %d, %v; not %d or %d", term, err, before.term, after.term)
 	}
 	voted, candidate := vote(n.logs)

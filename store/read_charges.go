@@ -88,7 +88,7 @@ func (s *State) Charges(after, stored uint64, fn func(accounting.Charge)) (reach
 	var stamp command.Stamp
 	err = v.walk(schema.Position{Rev: reached + 1}, v.Revision(), func(at schema.Position, enc []byte) (bool, error) {
 		o, err := schema.DecodeOutline(at, enc)
-		if err != nil || at.K == 0 && read >= chargePage {
+		if err != nil || (at.K == 0 && read >= chargePage) {
 			return false, err
 		}
 		read, reached, stamp = read+len(enc), at.Rev, max(stamp, o.Stamp)

@@ -15,7 +15,7 @@ func (v *View) LockInUse(scope command.Scope, at time.Time) (key string, found b
 	now, wall := v.Stamp()
 	now += command.Stamp(max(at.Sub(wall), 0))
 	pause, _, err := command.ReadLockPause(v)
-	if err != nil || pause.Until > now || pause.Until == 0 && pause.Length > 0 {
+	if err != nil || pause.Until > now || (pause.Until == 0 && pause.Length > 0) {
 		return scope.Prefix, err == nil, err
 	}
 	visit := func(k, _ string) bool {
@@ -37,7 +37,7 @@ func (v *View) LockInUse(scope command.Scope, at time.Time) (key string, found b
 		v.Locks(scope.Prefix, visit),
 		v.Scan(retained+scope.Prefix, "", func(rec command.Record) bool {
 			live, err := v.exists(SpaceSessions + string(rec.Value)) // an unreadable session counts as live
-			return !live && err == nil || visit(rec.Key[len(retained):], "")
+			return (!live && err == nil) || visit(rec.Key[len(retained):], "")
 		}),
 		v.Scan(delays+scope.Prefix, "", func(rec command.Record) bool {
 			return command.Stamp(binary.BigEndian.Uint64(rec.Value)) <= now || visit(rec.Key[len(delays):], "")

@@ -284,7 +284,7 @@ func (v *View) KeyHistory(key string, fn func(command.Change) bool) error {
 		if err != nil {
 			return err
 		}
-		if c.At.Rev <= v.version.meta.Oldest || c.Prev.Rev < v.version.meta.Oldest && c.Created() {
+		if c.At.Rev <= v.version.meta.Oldest || (c.Prev.Rev < v.version.meta.Oldest && c.Created()) {
 			c.Prev = schema.Position{}
 		}
 		if !fn(c.Public(wall)) {

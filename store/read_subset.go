@@ -139,7 +139,7 @@ func (s *versionScan) firstKey() (more bool, err error) {
 // key yields the versions of a key whose newest change is l.
 func (s *versionScan) key(key string, l located) (more bool, err error) {
 	l, ok, err := s.back.find(key, l)
-	if err != nil || !ok || l.deleted && l.at.Rev < s.sel.Oldest {
+	if err != nil || !ok || (l.deleted && l.at.Rev < s.sel.Oldest) {
 		return true, err
 	}
 	return s.chain(key, l.at)
@@ -175,7 +175,7 @@ func (s *versionScan) chain(key string, at schema.Position) (more bool, err erro
 
 // predecessor returns the position of the version before c, or zero if that is not selected.
 func (s *versionScan) predecessor(c *schema.Change) schema.Position {
-	if s.sel.Newest || c.Prev.Rev < s.sel.Oldest && (c.At.Rev <= s.sel.Oldest || c.Created()) {
+	if s.sel.Newest || (c.Prev.Rev < s.sel.Oldest && (c.At.Rev <= s.sel.Oldest || c.Created())) {
 		return schema.Position{}
 	}
 	return c.Prev

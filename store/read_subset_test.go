@@ -55,11 +55,11 @@ func versionsIn(v versionScanner, sel command.Versions, page int) (all []command
 func selected(log []command.Change, sel command.Versions) (all []command.Change) {
 	for i, c := range log {
 		key, rev := c.Record.Key, c.At.Revision
-		if !strings.HasPrefix(key, sel.Prefix) || key < sel.From || sel.To != "" && key >= sel.To || rev > sel.Revision {
+		if !strings.HasPrefix(key, sel.Prefix) || key < sel.From || (sel.To != "" && key >= sel.To) || rev > sel.Revision {
 			continue
 		}
 		replaced := func(l command.Change) bool { return l.Record.Key == key && l.At.Revision <= sel.Oldest }
-		if rev >= sel.Oldest || !c.Deleted && !slices.ContainsFunc(log[i+1:], replaced) {
+		if rev >= sel.Oldest || (!c.Deleted && !slices.ContainsFunc(log[i+1:], replaced)) {
 			if c.At.K > 0 && rev < sel.Oldest {
 				c.Wall = time.Time{}
 			}

@@ -432,7 +432,7 @@ func (o *overlay) follow(key string, l located, rev uint64, steps int) (located,
 		if c.Prev.IsZero() && o.limit > 0 {
 			c.Prev = o.file.File.MissingLinks[l.at]
 		}
-		if c.Prev.IsZero() || c.Prev.Rev < o.oldest && c.Created() {
+		if c.Prev.IsZero() || (c.Prev.Rev < o.oldest && c.Created()) {
 			return located{}, false, nil // the predecessor is at most a compacted delete
 		}
 		if !c.Prev.Less(l.at) {

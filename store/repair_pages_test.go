@@ -132,7 +132,7 @@ func (l *pageFixture) verify(t *testing.T, what string, s *State, err error) {
 	}
 	defer s.Close()
 	for key, want := range l.truth {
-		if rec, err := s.Get(key); err == nil && string(rec.Value) != want || err != nil && !errors.Is(err, command.ErrCorrupt) {
+		if rec, err := s.Get(key); (err == nil && string(rec.Value) != want) || (err != nil && !errors.Is(err, command.ErrCorrupt)) {
 			t.Errorf("%s: %s is %.20q, %v; want %.20q", what, key, rec.Value, err, want)
 			return
 		}

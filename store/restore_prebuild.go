@@ -161,7 +161,7 @@ func (s *State) staged(a *prebuild) bool {
 	}
 	defer v.Close()
 	l, ok, err := v.find(StageKey(a.command.ID, 0), false)
-	return v.version.file.Origin == a.origin && (err != nil || ok && !l.deleted)
+	return v.version.file.Origin == a.origin && (err != nil || (ok && !l.deleted))
 }
 
 // takePrebuilt returns the prebuilt file for c, or nil if there is none or if b sees different

@@ -168,7 +168,7 @@ func (a *snapshotWriter) liveChanges(fn func(*schema.Change) error) error {
 		for len(replaced) > 0 && replaced[0].Less(c.At) {
 			replaced = replaced[1:]
 		}
-		if c.Deleted || len(replaced) > 0 && replaced[0] == c.At {
+		if c.Deleted || (len(replaced) > 0 && replaced[0] == c.At) {
 			return nil
 		}
 		return fn(c)

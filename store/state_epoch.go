@@ -98,7 +98,7 @@ func (b *Batch) replaceVoters(old raft.Configuration, seed string) {
 		i := slices.IndexFunc(old.Servers, func(v raft.Server) bool { return string(v.ID) == m.ID })
 		switch {
 		case m.ID == seed:
-		case m.Role != command.RoleLearner || i >= 0 && old.Servers[i].Suffrage == raft.Voter:
+		case m.Role != command.RoleLearner || (i >= 0 && old.Servers[i].Suffrage == raft.Voter):
 			b.RemoveMember(m.ID)
 		case i >= 0:
 			conf.Servers = append(conf.Servers, old.Servers[i])

@@ -113,7 +113,7 @@ func (b *Batch) Expires(key string) (time.Time, error) {
 // carryDeadline keeps or deletes the deadline of key after a write that does not start a TTL. l is the
 // key's previous change.
 func (b *Batch) carryDeadline(key string, l located, keep bool) {
-	if b.meta.Level < command.LevelExpiry || l.change == nil && !l.stored.HasMore || keep && l.at.K != 0 {
+	if b.meta.Level < command.LevelExpiry || (l.change == nil && !l.stored.HasMore) || (keep && l.at.K != 0) {
 		return
 	}
 	if old, err := b.peek(key, l); b.fail(err) != nil || old.TTL == 0 {
@@ -145,7 +145,7 @@ func (b *Batch) expiryOf(key string) (e expiry) {
 // ifStarted returns e, or the zero expiry if the change that implies e has not started the TTL. That is a
 // Put whose Renew is still to come, or a change of a restored key that is still queued at the time 0.
 func (b *Batch) ifStarted(key string, e expiry) expiry {
-	if e.stored || e.deadline != 0 && b.isQueued(command.Deadline{At: e.queued, Key: key}) {
+	if e.stored || (e.deadline != 0 && b.isQueued(command.Deadline{At: e.queued, Key: key})) {
 		return e
 	}
 	return expiry{}

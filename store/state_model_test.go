@@ -210,7 +210,7 @@ func (m *model) prefixRevision(prefix string, at uint64) uint64 {
 	newest := m.kvRevision(at)
 	var last uint64
 	for _, c := range m.log {
-		if c.rev <= at && strings.HasPrefix(c.key, prefix) && (c.rev >= m.oldest || !c.deleted && m.lives(c, at)) {
+		if c.rev <= at && strings.HasPrefix(c.key, prefix) && (c.rev >= m.oldest || (!c.deleted && m.lives(c, at))) {
 			last = max(last, c.rev)
 		}
 	}
@@ -320,7 +320,7 @@ func (m *model) check(t *testing.T, s *State, r *rand.Rand) {
 			t.Fatalf("under %q there are %d keys of %d bytes, %v; want %d of %d", prefix, keys, bytes, err, len(all), size)
 		}
 		var exported []command.Record
-		if last, err := v.PrefixRevisionAt(prefix, rev); err != nil || last != m.prefixRevision(prefix, rev) && rev >= m.firstKept() {
+		if last, err := v.PrefixRevisionAt(prefix, rev); err != nil || (last != m.prefixRevision(prefix, rev) && rev >= m.firstKept()) {
 			t.Fatalf("last change under %q at %d is %d, %v; want %d", prefix, rev, last, err, m.prefixRevision(prefix, rev))
 		}
 		err = s.Export(context.Background(), prefix, max(rev, 1), func(rec command.Record) error {
@@ -360,7 +360,7 @@ func (m *model) checkPast(t *testing.T, v *View, rev uint64, r *rand.Rand) {
 			t.Fatalf("changes below %d: %v", m.oldest, err)
 		}
 	}
-	if last, err := v.KVRevisionAt(rev); err != nil || last != m.kvRevision(rev) && rev >= m.firstKept() {
+	if last, err := v.KVRevisionAt(rev); err != nil || (last != m.kvRevision(rev) && rev >= m.firstKept()) {
 		t.Fatalf("keys changed last at %d, %v; want %d", last, err, m.kvRevision(rev))
 	}
 	prefix := []string{"", "a/", "b/"}[r.IntN(3)]

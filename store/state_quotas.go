@@ -179,7 +179,7 @@ type touchedQuota struct {
 
 // count adds a number of keys and bytes, both of which may be negative, to the quotas that contain key.
 func (t *batchQuotas) count(key string, keys, bytes int) {
-	if t.size() == 0 || schema.IsSystem(key) || keys == 0 && bytes == 0 {
+	if t.size() == 0 || schema.IsSystem(key) || (keys == 0 && bytes == 0) {
 		return
 	}
 	t.countAllowances(key, keys, bytes)
@@ -198,7 +198,7 @@ func (t *batchQuotas) count(key string, keys, bytes int) {
 // loadQuotas brings the batch's table up to date.
 func (b *Batch) loadQuotas() error {
 	t := &b.quotas
-	if b.err != nil || t.loaded && !t.outdated {
+	if b.err != nil || (t.loaded && !t.outdated) {
 		return b.err
 	}
 	loaded, err := b.overlay.loadQuotas(&b.meta, &t.quotaTable)

@@ -124,7 +124,7 @@ func (v *View) Touched(key string) (revision uint64, err error) {
 	if err = v.KeyHistory(key, func(c command.Change) bool { last, exists = c.Record, exists && !c.Deleted; return c.Deleted }); err == nil && last.TTL > 0 {
 		revision, err = v.lastRenewal(key, last.TTL)
 	}
-	if err != nil || exists && last.Key != "" {
+	if err != nil || (exists && last.Key != "") {
 		return revision, err
 	}
 	marks := deleteMark{markOfKey, key}.andWider()
@@ -176,5 +176,5 @@ func (v *View) LastRecovery() (revision uint64, at time.Time) {
 // RecoveredAfter reports whether a promotion, a jump or a restore has happened after a revision.
 func (b *Batch) RecoveredAfter(revision uint64) bool {
 	forks := b.meta.Forks
-	return b.meta.Restored.Revision > revision || len(forks) > 0 && forks[len(forks)-1].Begins > revision
+	return b.meta.Restored.Revision > revision || (len(forks) > 0 && forks[len(forks)-1].Begins > revision)
 }

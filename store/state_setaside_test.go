@@ -167,10 +167,10 @@ func TestReportLoss_NeedsNoBackfill(t *testing.T) {
 		locks, allRecords := 0, false
 		err := lossreport.ReportLoss(t.Context(), to.View, "l1", common, func(_ context.Context, w command.Witness) error {
 			locks += len(w.Locks)
-			allRecords = allRecords || w.Records != nil && w.Trusted && !w.Records.Incomplete
+			allRecords = allRecords || (w.Records != nil && w.Trusted && !w.Records.Incomplete)
 			return nil
 		})
-		if err != nil || locks != want || want > 0 && !allRecords {
+		if err != nil || locks != want || (want > 0 && !allRecords) {
 			t.Errorf("after revision %d: %d locks, all records %v, error %v", common, locks, allRecords, err)
 		}
 	}

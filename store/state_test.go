@@ -123,7 +123,7 @@ func inspect(t testing.TB, dir string) {
 		if p := last[c.Rec.Key]; p != nil {
 			prev = p.At
 		}
-		if c.Prev != prev && at.Rev > l.Floor && (c.Prev.Rev >= m.Oldest || c.Prev.IsZero() || !c.Created() && c.At.Rev > m.Oldest) {
+		if c.Prev != prev && at.Rev > l.Floor && (c.Prev.Rev >= m.Oldest || c.Prev.IsZero() || (!c.Created() && c.At.Rev > m.Oldest)) {
 			t.Errorf("revision %d.%d of key %q follows %v, it says %v", at.Rev, at.K, c.Rec.Key, prev, c.Prev)
 		}
 		if old := last[c.Rec.Key]; old != nil && compacted && c.At.Rev <= m.Oldest && old.At.Rev < m.Oldest {

@@ -236,7 +236,7 @@ func TestView_ReturnsHistoryAwayBeforeBackfill(t *testing.T) {
 		99: command.ErrCompacted, 100: command.ErrHistoryAway, floor - 1: command.ErrHistoryAway, floor: nil, floor + 1: nil, floor + 3: command.ErrRevisionNotReached,
 	} {
 		for what, err := range of(to, rev) {
-			if rev > to.Revision() && what == "ChangesAfter" || rev == 99 && what == "ChangesAfter" {
+			if (rev > to.Revision() && what == "ChangesAfter") || (rev == 99 && what == "ChangesAfter") {
 				continue // no changes exist yet, or those after 99 are retained
 			}
 			if !errors.Is(err, want) {
@@ -260,7 +260,7 @@ func TestView_ReturnsHistoryAwayBeforeBackfill(t *testing.T) {
 			t.Fatal(err)
 		}
 		some, err := tell(to)
-		if key == "new" && (err != nil || len(some) != len(whole)) || key != "new" && !errors.Is(err, command.ErrHistoryAway) {
+		if (key == "new" && (err != nil || len(some) != len(whole))) || (key != "new" && !errors.Is(err, command.ErrHistoryAway)) {
 			t.Errorf("history of %s: %d of %d, %v", key, len(some), len(whole), err)
 		}
 		if key == "together/2" || key == "once/500" {

@@ -581,7 +581,7 @@ func viewsSeeBeforeOrAfter(t *testing.T, cfg StateConfig) {
 				before := to.Revision()
 				got := describe(to)
 				after := to.Revision()
-				if got != want[old] && got != want[new] || got == want[old] && before == new || got == want[new] && after == old || before < last {
+				if (got != want[old] && got != want[new]) || (got == want[old] && before == new) || (got == want[new] && after == old) || before < last {
 					t.Errorf("between revisions %d and %d, a view shows neither", before, after)
 				}
 				last = before

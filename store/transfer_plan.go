@@ -63,7 +63,7 @@ func (s *State) planTransfer(req *transfer.Request, ver *stateVersion, compactio
 
 	// A state that lacks its older history can only send a delta.
 	if floor := ver.file.Floor(m.Oldest); floor > m.Oldest {
-		if ok, err := s.canSendDelta(req); err != nil || ok && req.Repair == nil && interrupted != sendPast {
+		if ok, err := s.canSendDelta(req); err != nil || (ok && req.Repair == nil && interrupted != sendPast) {
 			return p.as(sendDelta), err
 		}
 		return nil, command.ErrHistoryAway.With("this node only has the history after revision %d", floor)
@@ -104,7 +104,7 @@ func (s *State) planTransfer(req *transfer.Request, ver *stateVersion, compactio
 	}
 
 	// The receiver needs everything, but a large history may follow later.
-	if req.Present || req.Defer && req.Revision < m.Oldest {
+	if req.Present || (req.Defer && req.Revision < m.Oldest) {
 		outlived := req.Present && !p.held.IsZero() && req.Resume.Anchor < m.Oldest
 		if ok, err := s.shouldOmitPast(outlived, req.Own); err != nil || ok {
 			return p.as(sendCurrent), err

@@ -40,7 +40,7 @@ type resumeWriter struct {
 // receiveBody is like in.body, but also appends the stream to the resume file. resumed is set if the
 // sink has pages of an earlier stream.
 func (s *State) receiveBody(in *transfer.Reader, h *transfer.Header, to transfer.Sink, resumed bool) (*transfer.State, error) {
-	if !s.cfg.PresentFirst || resumed && s.transfers.resumeStale {
+	if !s.cfg.PresentFirst || (resumed && s.transfers.resumeStale) {
 		return in.Body(to)
 	}
 	path, flags := resumePath(s.cfg.Dir), os.O_WRONLY|os.O_APPEND

@@ -172,7 +172,7 @@ func (c *transferSender) rounds(from schema.Position) error {
 			return err
 		}
 		sent = c.out.Records - sent
-		if time.Since(start) < finalRoundTime || round == maxTransferRounds || round > 1 && sent > before/2 || c.endsAt(&ver.meta) {
+		if time.Since(start) < finalRoundTime || round == maxTransferRounds || (round > 1 && sent > before/2) || c.endsAt(&ver.meta) {
 			return c.out.End(transfer.State{Meta: ver.meta, Members: ver.members})
 		}
 		from, before = schema.Position{Rev: ver.meta.Revision + 1}, sent
@@ -212,7 +212,7 @@ func (c *pageSource) read(fn func(v *View) error) error {
 // pageFull reports whether the current page, which has n records, has reached its size or time
 // limit.
 func (c *pageSource) pageFull(n uint64, began time.Time) bool {
-	return len(c.page) >= transfer.PageSize || n%64 == 0 && time.Since(began) > transferPageTime
+	return len(c.page) >= transfer.PageSize || (n%64 == 0 && time.Since(began) > transferPageTime)
 }
 
 // history writes the history from the given position up to and including the revision passed as

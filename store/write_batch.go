@@ -270,7 +270,7 @@ func (b *Batch) Set(key string, value []byte, flags uint64) error {
 	rec := command.Record{Key: key, CreateRevision: b.NextRevision()}
 	if ok && !l.deleted {
 		var same bool
-		if rec, same, err = b.replaced(key, l, value, flags); err != nil || same && rec.TTL == 0 {
+		if rec, same, err = b.replaced(key, l, value, flags); err != nil || (same && rec.TTL == 0) {
 			return b.fail(err)
 		}
 	}

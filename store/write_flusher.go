@@ -46,7 +46,7 @@ func (s *State) waitForBuffer() error {
 			atOnce = ver.active.delta + ver.immutable.delta + max(ver.active.large, ver.immutable.large)
 		}
 		bound := s.bufferBound()
-		if held <= max(2*bound, atOnce+bound) && !s.debtBlocksWrites() || s.Err() != nil || ver.file == s.unwritable.Load() {
+		if (held <= max(2*bound, atOnce+bound) && !s.debtBlocksWrites()) || s.Err() != nil || ver.file == s.unwritable.Load() {
 			return nil
 		}
 		s.wakeFlusher()
@@ -155,7 +155,7 @@ func (s *State) readyToFlush(ver *stateVersion) bool {
 	m := ver.active
 	large := m.bytes >= statefile.FlushBytes && m.bytes >= largeChange*int64(len(m.history))
 	superseded := len(m.history)-m.keys.Len() >= max(manySuperseded, m.keys.Len())
-	return m.bytes >= s.bufferBound() || (large || superseded) && len(ver.file.Corruption.Ranges()) == 0
+	return m.bytes >= s.bufferBound() || ((large || superseded) && len(ver.file.Corruption.Ranges()) == 0)
 }
 
 // flushOnce writes all published changes to the file. When it returns, the changes are durable, or

@@ -275,7 +275,7 @@ func (l *callLink) giveUp(ctx context.Context, id uint64, w *waiter) error {
 		return nil
 	}
 	delete(l.waiting, id)
-	if l.err != nil && w.end > l.maySent || l.err == nil && l.withdraw(w.start) {
+	if (l.err != nil && w.end > l.maySent) || (l.err == nil && l.withdraw(w.start)) {
 		return fmt.Errorf("call %v: not sent: %w", l.to, ctx.Err())
 	}
 	if len(l.buf) <= bufferLimit {

@@ -113,7 +113,7 @@ func TestCall_ReportsUnsentRequestsAsNotSent(t *testing.T) {
 	} {
 		b.set("n1as2", n2.Addr())
 		_, err := n1.Call(tc.ctx, tc.to, 1, tc.req)
-		if err == nil || errors.Is(err, command.ErrOutcomeUnknown) || tc.want != nil && !errors.Is(err, tc.want) {
+		if err == nil || errors.Is(err, command.ErrOutcomeUnknown) || (tc.want != nil && !errors.Is(err, tc.want)) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

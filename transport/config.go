@@ -130,7 +130,7 @@ func checkDialable(addr string) error {
 	if err != nil {
 		return fmt.Errorf("advertised address %q: %w; give it as host:port", addr, err)
 	}
-	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() || port == "" || port == "0" {
+	if ip := net.ParseIP(host); host == "" || (ip != nil && ip.IsUnspecified()) || port == "" || port == "0" {
 		return fmt.Errorf("other nodes cannot connect to %s; advertise the host:port at which they can reach this node", addr)
 	}
 	return nil

@@ -111,7 +111,7 @@ func TestEdgeLink_MatchesResponsesAndErrorsToConcurrentCalls(t *testing.T) {
 			}))
 		}
 		for method, result := range results {
-			if err := <-result; method == 5 && !errors.Is(err, command.ErrOutsideSubset) || method != 5 && err != nil {
+			if err := <-result; (method == 5 && !errors.Is(err, command.ErrOutsideSubset)) || (method != 5 && err != nil) {
 				t.Errorf("call %d: %v", method, err)
 			}
 		}
@@ -125,7 +125,7 @@ func TestEdgeLink_CompressesOnlyBetweenSites(t *testing.T) {
 			if b, err := p.Call(t.Context(), 1, text, 0); err != nil || !bytes.Equal(b, text) {
 				t.Fatalf("got %d bytes, %v", len(b), err)
 			}
-			if used := p.traffic(); sameSite && used < 2*int64(len(text)) || !sameSite && used > 5000 {
+			if used := p.traffic(); (sameSite && used < 2*int64(len(text))) || (!sameSite && used > 5000) {
 				t.Errorf("same site: %v; %d bytes were sent for twice %d", sameSite, used, len(text))
 			}
 		})

@@ -66,7 +66,7 @@ func (t *Transport) checkNotCopy(c *conn, self command.Hello) error {
 	}
 	err := command.ErrWrongIdentity.With("two processes run as %s: the member at %s, and another at %s", peer.Name, original, addressOf(c, moved))
 	// At an unchanged address, this may be the last handshake of a run that has ended.
-	if t.cfg.Rejected != nil && (peer.ID == self.ID || moved && peer.Starts > 0) {
+	if t.cfg.Rejected != nil && (peer.ID == self.ID || (moved && peer.Starts > 0)) {
 		t.cfg.Rejected(peer.Name, peer.Site, err)
 	}
 	return err

@@ -51,7 +51,7 @@ func TestHandshake_NotifiesNodeOfNewerEpoch(t *testing.T) {
 			if refused := newer == 2; refused != errors.Is(err, command.ErrStaleEpoch) {
 				t.Errorf("%s, the old one dials: %v: %v", name, oldDials, err)
 			}
-			if old.Load() != 1 || newer == 2 && told.Load() != 0 {
+			if old.Load() != 1 || (newer == 2 && told.Load() != 0) {
 				t.Errorf("%s, the old one dials: %v: told %d and %d times", name, oldDials, old.Load(), told.Load())
 			}
 		}

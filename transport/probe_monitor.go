@@ -50,7 +50,7 @@ func (t *Transport) MonitorLinks(voters, others []string, period time.Duration) 
 	defer m.mu.Unlock()
 	m.period = period
 	for id, l := range m.links {
-		if l.voter && !slices.Contains(voters, id) || !l.voter && !slices.Contains(others, id) {
+		if (l.voter && !slices.Contains(voters, id)) || (!l.voter && !slices.Contains(others, id)) {
 			l.stop()
 			delete(m.links, id)
 		}

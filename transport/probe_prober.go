@@ -114,7 +114,7 @@ func (p *prober) probe(ctx context.Context, peer *peer) (peerproto.LinkState, er
 	// Probe on a new connection if this is not a link between voters, or if a dial for other
 	// traffic has failed since the probe connection was opened. Success on the old connection would
 	// hide that new connections fail.
-	if f := peer.traffic[p.kind].dialFailure.Load(); !p.voter || f != nil && p.conn != nil && f.at.After(p.conn.opened) {
+	if f := peer.traffic[p.kind].dialFailure.Load(); !p.voter || (f != nil && p.conn != nil && f.at.After(p.conn.opened)) {
 		p.closeConn()
 	}
 	if p.conn != nil {

@@ -182,7 +182,7 @@ func (p *pipeline) fail(err error) {
 // redundant reports whether a request carries nothing new, and is not yet needed to test the
 // connection. See resendInterval and quietCheckInterval.
 func (p *pipeline) redundant(args *raft.AppendEntriesRequest) bool {
-	if len(args.Entries) > 0 || args.LeaderCommitIndex > p.sent.LeaderCommitIndex || p.rc.shaper == nil && p.outstanding.Load() != 0 {
+	if len(args.Entries) > 0 || args.LeaderCommitIndex > p.sent.LeaderCommitIndex || (p.rc.shaper == nil && p.outstanding.Load() != 0) {
 		return false
 	}
 	return time.Since(p.lastSent) < resendInterval || p.rc.peer.quiet.skips(p.lastSent)

@@ -73,7 +73,7 @@ func TestAppendEntries_AcceptsPreviousEntryHeldOnlyByState(t *testing.T) {
 		if err := n1.AppendEntries("n2", "n2", args, &resp); err != nil {
 			t.Fatal(err)
 		}
-		if resp.Success != c.taken || c.taken && (got.PrevLogTerm != 0 || len(got.Entries) != 2 || got.LeaderCommitIndex != c.index+1) {
+		if resp.Success != c.taken || (c.taken && (got.PrevLogTerm != 0 || len(got.Entries) != 2 || got.LeaderCommitIndex != c.index+1)) {
 			t.Errorf("%s: answer %+v to %+v", name, resp, got)
 		}
 	}

@@ -198,7 +198,7 @@ func TestAppendEntries_SkipsEntriesPeerGotByTransfer(t *testing.T) {
 				t.Fatal(err)
 			}
 			reached := args.Entries[len(args.Entries)-1].Index
-			if resp.Success != c.skips || c.skips && reached != last || !c.skips && reached != 12 || resp.LastLog != last {
+			if resp.Success != c.skips || (c.skips && reached != last) || (!c.skips && reached != 12) || resp.LastLog != last {
 				t.Errorf("entries end at %d, answer %+v; want it to skip: %v", reached, resp, c.skips)
 			}
 		})

@@ -275,7 +275,7 @@ func (p *compressionChooser) record(bytes int, d time.Duration) {
 	p.sinceSwitch += bytes
 	p.bytes += bytes
 	p.busy += d
-	if p.bytes < minCostWindow || p.bytes < costWindow && p.busy < slowLinkCost*costWindow>>20 {
+	if p.bytes < minCostWindow || (p.bytes < costWindow && p.busy < slowLinkCost*costWindow>>20) {
 		return
 	}
 	this, other := &p.plainCost, &p.compressedCost

@@ -180,7 +180,7 @@ func TestTransfer_DetectsCorruptionAndTruncation(t *testing.T) {
 			for _, flip := range []bool{true, false} {
 				b.set("n2", tamper(t, n2.Addr(), at, flip))
 				got, err := fetchAll(t, n1)
-				if err == nil || !errors.Is(err, ErrCutOff) && !errors.Is(err, ErrCorrupt) {
+				if err == nil || (!errors.Is(err, ErrCutOff) && !errors.Is(err, ErrCorrupt)) {
 					t.Errorf("byte %d, flip %v: %v after %d bytes", at, flip, err, len(got))
 				}
 				if !bytes.HasPrefix(content, got) {

@@ -454,7 +454,7 @@ func TestHTTP_RejectsMalformedRequests(t *testing.T) {
 		key := string([]byte{'k', byte(b), 'k'})
 		reply := sendRaw(t, n, body(fmt.Sprintf("PUT /v1/kv/k%%%02Xk", b), "v"), false)
 		printable := b >= ' ' && b < 0x7f
-		if kept := strings.HasPrefix(reply, "HTTP/1.1 200 "); kept != printable || !kept && !strings.Contains(reply, "Invalid key") {
+		if kept := strings.HasPrefix(reply, "HTTP/1.1 200 "); kept != printable || (!kept && !strings.Contains(reply, "Invalid key")) {
 			t.Errorf("%q: %.300q", key, reply)
 		}
 		if a, err := harness.Read(n, key, ""); printable && (err != nil || len(a.Entries) != 1 || a.Entries[0].Key != key) {

@@ -38,7 +38,7 @@ func TestBenchCommand_RunsAgainstACluster(t *testing.T) {
 				t.Errorf("%s: %+v", name, o)
 			}
 		}
-		if used := res.Server.MicrosecondsPerOperation; used == nil && name != "consul" || used != nil && *used <= 0 {
+		if used := res.Server.MicrosecondsPerOperation; (used == nil && name != "consul") || (used != nil && *used <= 0) {
 			t.Errorf("%s: processor time of the servers: %+v", name, res.Server)
 		}
 	}

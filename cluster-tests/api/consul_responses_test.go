@@ -38,7 +38,7 @@ func exchange(t *testing.T, n *harness.Node, method, path, body string, status i
 		t.Fatal(err)
 	}
 	start, open := strings.CutSuffix(text, "...")
-	if got != status || string(answer) != text && !(open && strings.HasPrefix(string(answer), start)) {
+	if got != status || (string(answer) != text && !(open && strings.HasPrefix(string(answer), start))) {
 		t.Errorf("%s %s %s:\n%d %s, want\n%d %s", method, path, body, got, answer, status, text)
 	}
 	if index, err = strconv.ParseUint(header.Get("X-Consul-Index"), 10, 64); err != nil && header.Get("X-Consul-Index") != "" {

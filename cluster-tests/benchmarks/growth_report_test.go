@@ -293,7 +293,7 @@ func TestGrowthDims_EachChangesOneParameter(t *testing.T) {
 					changed++
 				}
 			}
-			if changed > 1 || s.keys*s.value > max(mostFill, growthBase.keys*growthBase.value) && d.name != "keys" {
+			if changed > 1 || (s.keys*s.value > max(mostFill, growthBase.keys*growthBase.value) && d.name != "keys") {
 				t.Errorf("%s %d: %+v", d.name, n, s)
 			}
 		}

@@ -181,7 +181,7 @@ func TestMeasureOptions(t *testing.T) {
 					for _, place := range []string{"voter", "learner", "edge"} {
 						name := fmt.Sprintf("%s/%d %s/%s", op.name, size, op.unit, place)
 						options := slices.DeleteFunc(strings.Fields("plain "+op.options), func(o string) bool { return !only.MatchString(name + "/" + o) })
-						if len(options) == 0 || op.name == "undo" && place == "edge" { // edges do not serve undos
+						if len(options) == 0 || (op.name == "undo" && place == "edge") { // edges do not serve undos
 							continue
 						}
 						var cells []*optionsCell
@@ -210,7 +210,7 @@ func measureInTurns(row *measurement, cells []*optionsCell) error {
 		}
 		perWorker = max(1, int(*optionsTurn/cost)/plain.workers())
 	}
-	for turn := 1; turn <= minTurns || turn <= maxTurns && len(cells) > 1; turn++ {
+	for turn := 1; turn <= minTurns || (turn <= maxTurns && len(cells) > 1); turn++ {
 		costs := make([]time.Duration, len(cells))
 		for _, i := range rand.Perm(len(cells)) {
 			var err error

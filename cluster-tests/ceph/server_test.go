@@ -163,7 +163,7 @@ func (s *server) newBucket(t *testing.T, name string, forbidDeletes bool) (locat
 		t.Fatal(err)
 	}
 	err := s.s3.RemoveObject(ctx, name, "probe", minio.RemoveObjectOptions{})
-	if forbidDeletes && minio.ToErrorResponse(err).StatusCode != http.StatusForbidden || !forbidDeletes && err != nil {
+	if (forbidDeletes && minio.ToErrorResponse(err).StatusCode != http.StatusForbidden) || (!forbidDeletes && err != nil) {
 		t.Fatalf("a delete from the bucket %s returned %v", name, err)
 	}
 	return fmt.Sprintf("s3://%s/prod?endpoint=http://%s&region=us-east-1", name, s.gateway)

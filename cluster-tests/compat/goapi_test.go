@@ -101,7 +101,7 @@ func apiBreaks(released, now goAPI) (breaks []string) {
 			return strings.HasPrefix(name, "Err")
 		case *types.Const:
 			_, basic := o.Type().(*types.Basic)
-			return basic && o.Val().Kind() == constant.String || !basic && exposed[types.Unalias(o.Type())]
+			return (basic && o.Val().Kind() == constant.String) || (!basic && exposed[types.Unalias(o.Type())])
 		case *types.TypeName:
 			return exposed[types.Unalias(o.Type())]
 		}

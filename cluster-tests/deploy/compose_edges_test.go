@@ -39,7 +39,7 @@ func TestComposeEdges(t *testing.T) {
 		address := ip(d, a.to, a.network) + ":" + a.port // not the name, so that DNS plays no part
 		attempts.Go(func() {
 			out, err := d.Run("docker", "exec", d.Container(a.from), "/bin/holdfast", "status", "--ready", "--http-addr", address)
-			if a.blocked && !strings.Contains(out, "i/o timeout") || !a.blocked && err != nil {
+			if (a.blocked && !strings.Contains(out, "i/o timeout")) || (!a.blocked && err != nil) {
 				t.Errorf("from %s to port %s of %s: %v; want blocked: %v", a.from, a.port, a.to, err, a.blocked)
 			}
 		})

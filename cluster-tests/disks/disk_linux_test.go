@@ -405,7 +405,7 @@ func TestFailedDisk_StartupReportsTheError(t *testing.T) {
 		c.Start(n)
 		c.Wait(10*time.Second, fmt.Sprintf("a start whose disk fails at operation %d comes to an end", op), func() bool {
 			s, ok := n.Status()
-			return !n.Running() || ok && s.Status == "failed"
+			return !n.Running() || (ok && s.Status == "failed")
 		})
 		if n.Running() {
 			c.Kill(n)

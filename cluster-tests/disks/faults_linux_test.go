@@ -459,7 +459,7 @@ func (s *diskCluster) faultOneOfTwoAt(n *harness.Node, strike func(*harness.Node
 	s.Start(n)
 	harness.Eventually(4*time.Second, func() bool {
 		st, ok := third.Status()
-		return s.hasFailed(n) || ok && st.Mode == "leader"
+		return s.hasFailed(n) || (ok && st.Mode == "leader")
 	})
 	s.Start(leader)
 	s.WaitReady(leader)

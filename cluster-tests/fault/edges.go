@@ -95,7 +95,7 @@ func cutRelayFrom(ownSite bool) func(context.Context, *Scene) error {
 		members, way := s.Target.Members(), s.Rand.IntN(4)
 		site, out, in := only(siblings(members)...), way != 0, way != 1
 		_, err := s.Cut(ctx, directions(members, func(from, to Member) bool {
-			return out && from.Name == relay && site[to.Name] == ownSite || in && to.Name == relay && site[from.Name] == ownSite
+			return (out && from.Name == relay && site[to.Name] == ownSite) || (in && to.Name == relay && site[from.Name] == ownSite)
 		}))
 		return err
 	}

@@ -70,7 +70,7 @@ func interruptions(m Phase, of func(Member) bool) []Fault {
 			return paused(oneOf(voter))(ctx, s)
 		}},
 	} {
-		if ofLeader := strings.Contains(hit.name, "leader"); m == Transfer && ofLeader || m != Transfer && strings.Contains(hit.name, "other") {
+		if ofLeader := strings.Contains(hit.name, "leader"); (m == Transfer && ofLeader) || (m != Transfer && strings.Contains(hit.name, "other")) {
 			// In a leadership transfer the member is the leader, so the "leader" variant is
 			// redundant. The "other" variants matter only for leadership transfers.
 			continue

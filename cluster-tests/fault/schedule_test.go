@@ -456,7 +456,7 @@ func TestRun_AlwaysHealsTarget(t *testing.T) {
 				t.Fatalf("seed %d: %v; %s", seed, err, broken)
 			}
 			for i, r := range records {
-				if r.Fault == "" || r.To.Before(r.From) || i > 0 && r.From.Before(records[i-1].To) {
+				if r.Fault == "" || r.To.Before(r.From) || (i > 0 && r.From.Before(records[i-1].To)) {
 					t.Fatalf("seed %d: record %+v", seed, r)
 				}
 			}

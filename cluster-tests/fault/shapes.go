@@ -98,7 +98,7 @@ func LeaderFromFollower(members []Member, leader string, rng *rand.Rand) []Pair 
 	name := leading(members, leader, rng)
 	other := follower(members, name, rng)
 	return directions(members, func(from, to Member) bool {
-		return from.Name == name && to.Name == other || from.Name == other && to.Name == name
+		return (from.Name == name && to.Name == other) || (from.Name == other && to.Name == name)
 	})
 }
 

@@ -212,7 +212,7 @@ func TestShapes_MatchTheirDefinitions(t *testing.T) {
 		{"a follower mute", FollowerMute, allOf(from, isFollower)},
 		{"the leader and one follower", LeaderFromFollower, func(n net) error {
 			for p := range n.lost {
-				if p.From != leader && p.To != leader || !isFollower(n, p.From) && !isFollower(n, p.To) {
+				if (p.From != leader && p.To != leader) || (!isFollower(n, p.From) && !isFollower(n, p.To)) {
 					return fmt.Errorf("lost %v", p)
 				}
 			}

@@ -89,7 +89,7 @@ type ReadResult struct {
 func Read(n *Node, key, query string) (ReadResult, error) {
 	got, err := n.API().Do(context.Background(), http.MethodGet, workload.Key(key)+"?"+query, nil)
 	a := ReadResult{Status: got.Status, FreshAsOf: got.Header.Get("X-Holdfast-Fresh-As-Of")}
-	if err != nil || got.Status != http.StatusOK && got.Status != http.StatusNotFound {
+	if err != nil || (got.Status != http.StatusOK && got.Status != http.StatusNotFound) {
 		a.text = string(got.Body)
 		return a, err
 	}

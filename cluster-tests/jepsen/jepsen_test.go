@@ -238,7 +238,7 @@ func (r round) generateSetup() setup {
 		return slices.ContainsFunc(r.faults, func(f fault.Fault) bool { return f.Interrupts == m })
 	}
 	needsLog := slices.ContainsFunc(r.faults, func(f fault.Fault) bool { return f.NeedsLog })
-	if rng.IntN(4) == 0 && !needsLog || brings(fault.FullCopy) {
+	if (rng.IntN(4) == 0 && !needsLog) || brings(fault.FullCopy) {
 		// Keep the log short, so that a node that was down soon needs a state transfer. This needs
 		// boltdb, because the WAL store only drops whole files.
 		s.logStore, s.flags = "boltdb", append(s.flags, "--log-retention", "64KiB")
@@ -251,7 +251,7 @@ func (r round) generateSetup() setup {
 	}
 	s.tls = rng.IntN(3) == 0 && !slices.ContainsFunc(r.faults, fault.NeedsPlaintext)
 	// The progress limits of grey faults leave no CPU time for more processes.
-	if rng.IntN(4) == 0 && !slices.ContainsFunc(r.faults, fault.IsGrey) || slices.ContainsFunc(r.faults, fault.NeedsEdges) {
+	if (rng.IntN(4) == 0 && !slices.ContainsFunc(r.faults, fault.IsGrey)) || slices.ContainsFunc(r.faults, fault.NeedsEdges) {
 		s.nodes, s.trips[workload.LimitedSite] = append(s.nodes, kiosk...), time.Duration(rng.IntN(60))*time.Millisecond
 	}
 	if rng.IntN(4) == 0 && r.runtime.grey && !slices.ContainsFunc(r.faults, fault.IsGrey) {

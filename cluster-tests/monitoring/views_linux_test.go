@@ -32,7 +32,7 @@ func (w *monitoredCluster) awaitViews(do func(), leads string, only bool, views 
 	for _, v := range views {
 		for deadline := time.Now().Add(2 * time.Minute); ; <-pace {
 			list, err := v.list(w)
-			if err == nil && (strings.Join(list, ",") == leads || !only && slices.Index(list, leads) == 0) {
+			if err == nil && (strings.Join(list, ",") == leads || (!only && slices.Index(list, leads) == 0)) {
 				break
 			} else if time.Now().After(deadline) {
 				w.T.Fatalf("%s shows %q, want %q: %v", v.name, list, leads, err)

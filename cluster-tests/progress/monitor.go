@@ -118,7 +118,7 @@ func (m *Monitor) Observe(ctx context.Context, name string, impact fault.Impact,
 	r.impact, r.length = impact, until.Sub(r.began)
 	for _, n := range m.nodes {
 		r.modes[n.Name] = m.modes[n.Name]
-		if check && m.modes[n.Name] != "learner" || !check && n.Voter {
+		if (check && m.modes[n.Name] != "learner") || (!check && n.Voter) {
 			r.voters = append(r.voters, n.Name)
 		}
 	}

@@ -116,7 +116,7 @@ func search(ctx context.Context, program string) error {
 			}
 		})
 	}
-	for i := uint64(0); ctx.Err() == nil && (*limit == 0 && i < *seeds || time.Since(began) < *limit); i++ {
+	for i := uint64(0); ctx.Err() == nil && ((*limit == 0 && i < *seeds) || time.Since(began) < *limit); i++ {
 		for j := range *orders {
 			queue <- newTrial(seed.Value()+i, *order+j)
 		}

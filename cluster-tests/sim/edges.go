@@ -60,7 +60,7 @@ func (p edgePlan) configure(edge *member, all []*member) {
 	cfg := &edge.cfg
 	cfg.Role, cfg.ScrubPeriod, cfg.Join = command.RoleEdge, p.verifyPeriod, slices.Clone(cfg.Join)
 	for _, m := range all {
-		if p.joinLearners && !m.Edge && m.Site != home || p.joinSiblings && m.Site == edge.Site && m != edge {
+		if (p.joinLearners && !m.Edge && m.Site != home) || (p.joinSiblings && m.Site == edge.Site && m != edge) {
 			cfg.Join = append(cfg.Join, at(m.Name, nodePort))
 		}
 	}

@@ -57,7 +57,7 @@ func (s *side) wantExpiry(key string, due time.Time, late time.Duration) {
 	for ; ; time.Sleep(50 * time.Millisecond) {
 		_, _, err := s.kv.Get(s.ctx, key, client.Consistent())
 		gone := errors.Is(err, command.ErrKeyNotFound)
-		if after := time.Since(due); gone && after < 0 || after > late {
+		if after := time.Since(due); (gone && after < 0) || after > late {
 			s.t.Fatalf("%s, %v after its time: %v", key, after, err)
 		} else if gone {
 			return

@@ -132,7 +132,7 @@ func (s *side) wantAcquire(key, ttl string, want bool) string {
 	kv := s.only(s.members[0].Name, "")
 	id, _, err := kv.CreateSession(s.ctx, client.Session{TTL: ttl})
 	s.must(err)
-	if ok, _, err := kv.Put(s.ctx, key, nil, client.Acquire(id)); ok != want || err != nil && !errors.Is(err, client.ErrBusy) {
+	if ok, _, err := kv.Put(s.ctx, key, nil, client.Acquire(id)); ok != want || (err != nil && !errors.Is(err, client.ErrBusy)) {
 		s.t.Errorf("the acquire of %s returned %v, %v", key, ok, err)
 	}
 	return id
@@ -306,7 +306,7 @@ func TestLock_IsConfirmedToARetryOnlyWhileItIsHeld(t *testing.T) {
 			t.Helper()
 			for _, m := range a.members {
 				at := a.only(m.Name, "")
-				if ok, _, err := at.Put(a.ctx, "k", nil, client.Acquire(id), client.IdempotencyKey("put")); ok != want || err != nil && !errors.Is(err, client.ErrBusy) {
+				if ok, _, err := at.Put(a.ctx, "k", nil, client.Acquire(id), client.IdempotencyKey("put")); ok != want || (err != nil && !errors.Is(err, client.ErrBusy)) {
 					t.Errorf("the acquire at %s returned %v, %v", m.Name, ok, err)
 				}
 				_, _, err := at.Txn(a.ctx, []client.TxnOp{{Verb: command.VerbLock, Key: "k", Session: id}, {Verb: command.VerbSet, Key: "other"}}, client.IdempotencyKey("txn"))

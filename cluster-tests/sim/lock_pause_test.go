@@ -18,7 +18,7 @@ const longLockTTL = 3 * time.Minute
 func (s *side) wantLock(key string, ttl time.Duration, want bool) string {
 	s.t.Helper()
 	id := s.session(ttl)
-	if ok, _, err := s.kv.Put(s.ctx, key, nil, client.Acquire(id)); ok != want || err != nil && !errors.Is(err, client.ErrBusy) {
+	if ok, _, err := s.kv.Put(s.ctx, key, nil, client.Acquire(id)); ok != want || (err != nil && !errors.Is(err, client.ErrBusy)) {
 		s.t.Fatalf("%s: granted is %v, want %v: %v", key, ok, want, err)
 	}
 	return id
@@ -111,7 +111,7 @@ func TestLockPause_AdmitsNoNewHolderToASemaphore(t *testing.T) {
 		}
 		list := func(holders string, want bool) {
 			t.Helper()
-			if ok, _, err := a.kv.Put(a.ctx, "s/.lock", []byte(holders)); ok != want || !ok && !errors.Is(err, client.ErrBusy) {
+			if ok, _, err := a.kv.Put(a.ctx, "s/.lock", []byte(holders)); ok != want || (!ok && !errors.Is(err, client.ErrBusy)) {
 				t.Errorf("written is %v, want %v: %v", ok, want, err)
 			}
 		}

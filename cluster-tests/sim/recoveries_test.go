@@ -104,7 +104,7 @@ func freeWithheldLocks(ctx context.Context, n *workload.Node) {
 			continue
 		}
 		left := time.Duration(s.LocksPaused) * time.Millisecond
-		if passed := command.UnknownLocksPause - left; command.IsIndefinite(left) || time.Minute < passed && passed < 2*time.Minute {
+		if passed := command.UnknownLocksPause - left; command.IsIndefinite(left) || (time.Minute < passed && passed < 2*time.Minute) {
 			_, _ = n.Do(ctx, http.MethodPost, "/v1/operator/lock-pause", []byte(`{"Length":"0s"}`)) // the next round retries
 		}
 	}
@@ -148,7 +148,7 @@ func (x *recoveryRun) rewind(ctx context.Context, kind workload.RecoveryKind) er
 			request()
 			return nil
 		})
-		if err != nil || r != nil && r.Crossed() {
+		if err != nil || (r != nil && r.Crossed()) {
 			return err
 		}
 		time.Sleep(time.Second) // new keys may be needed before the next snapshot

@@ -216,7 +216,7 @@ func runProgram(ctx context.Context, api *client.Client, site string, failsAfter
 			index, since = meta.Index, time.Now()
 		}
 		report := command.Report{Index: index, State: command.SiteApplied, TTL: "5s"}
-		if name := string(keys[0].Value); (name == "bad" || name == "subtle" && site != "shop-1") && time.Since(since) >= failsAfter {
+		if name := string(keys[0].Value); (name == "bad" || (name == "subtle" && site != "shop-1")) && time.Since(since) >= failsAfter {
 			report.State, report.Reason = command.SiteFailed, "unhealthy"
 		}
 		_, _ = api.Report(ctx, prefix, report) // It is repeated.
@@ -291,7 +291,7 @@ func checkRollouts(changes []client.Change) error {
 		} else if ch.Record.Flags != uint64(len(ch.Record.Value)) {
 			return fmt.Errorf("revision %d has lost the flags of %s", ch.Index, ch.Record.Key)
 		}
-		if initial := i < shops*len(keysOfRelease("")); initial || i+1 < len(changes) && changes[i+1].Index == ch.Index {
+		if initial := i < shops*len(keysOfRelease("")); initial || (i+1 < len(changes) && changes[i+1].Index == ch.Index) {
 			continue
 		}
 		switch now, reason := keys[site]["name"], cmp.Or(ch.Author, &command.Author{}).Reason; {

@@ -112,7 +112,7 @@ func newScenario(seed uint64, o options) *scenario {
 	}
 	// The edges have their own random source, so that they change nothing else about a cluster.
 	forEdges := rand.New(rand.NewPCG(seed, 0x65646765))
-	if o.edgesEvery > 0 && seed%uint64(o.edgesEvery) == 0 || !slices.ContainsFunc(o.faults, func(f fault.Fault) bool { return !fault.NeedsEdges(f) }) {
+	if (o.edgesEvery > 0 && seed%uint64(o.edgesEvery) == 0) || !slices.ContainsFunc(o.faults, func(f fault.Fault) bool { return !fault.NeedsEdges(f) }) {
 		s.plan.edges = drawEdges(forEdges)
 	}
 	if len(o.faults) == 1 && o.faults[0].Name == fault.RotateCA {
@@ -184,7 +184,7 @@ func newScenario(seed uint64, o options) *scenario {
 		s.workloads = s.workloads[i : i+1]
 	}
 	fitting := slices.DeleteFunc(slices.Clone(o.faults), func(f fault.Fault) bool {
-		return !s.plan.supports(f) || fault.IsGrey(f) && f.MinDuration > o.length // fault.Plan would stop at a fault that is too long
+		return !s.plan.supports(f) || (fault.IsGrey(f) && f.MinDuration > o.length) // fault.Plan would stop at a fault that is too long
 	})
 	if slices.ContainsFunc(s.workloads, workload.Alone) { // it may restore the cluster
 		fitting = slices.DeleteFunc(fitting, func(f fault.Fault) bool { return fault.IsBlackout(f.Name) })
@@ -231,7 +231,7 @@ func limitDiskFaults(faults []fault.Fault, r *rand.Rand) []fault.Fault {
 	changes := r.IntN(2) == 0
 	pages := slices.ContainsFunc(faults, func(f fault.Fault) bool { return f.Group == "pages" })
 	return slices.DeleteFunc(slices.Clone(faults), func(f fault.Fault) bool {
-		return changes && (f.Group == "power" || f.Group == "disks" || pages && fault.IsBlackout(f.Name)) || !changes && f.Group == "pages"
+		return (changes && (f.Group == "power" || f.Group == "disks" || (pages && fault.IsBlackout(f.Name)))) || (!changes && f.Group == "pages")
 	})
 }
 

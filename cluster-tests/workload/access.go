@@ -151,7 +151,7 @@ func (a Response) seen(n *Node, r Read) (s Seen, err error) {
 		return s, fmt.Errorf("it was to be at most %v old, and says that it is %v (known: %v)", r.MaxStale, s.Staleness, s.StalenessKnown)
 	}
 	entries, err := a.Entries()
-	if err != nil || len(entries) == 0 && a.Status == http.StatusNotFound {
+	if err != nil || (len(entries) == 0 && a.Status == http.StatusNotFound) {
 		return s, err
 	}
 	if len(entries) != 1 || entries[0].Key != r.Key || entries[0].CreateIndex == 0 || entries[0].CreateIndex > entries[0].ModifyIndex {

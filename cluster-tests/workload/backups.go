@@ -241,7 +241,7 @@ func (m *restoredRevision) check(writes map[string]history.Op) (found []Anomaly)
 	for name, w := range writes {
 		if out, ok := w.Out.(backupWritten); ok {
 			want := out.Index
-			if want > m.Revision || m.Follows < want && want < m.First {
+			if want > m.Revision || (m.Follows < want && want < m.First) {
 				want = 0
 			}
 			if m.Writes[name] != want {

@@ -360,7 +360,7 @@ func (j *bankChecker) balances(o history.Op, seen Balances) {
 		if k == 0 {
 			continue
 		}
-		if m := j.moved[i][k-1]; m.revision > a.At || m.revision == a.At && m.balance != a.Balance {
+		if m := j.moved[i][k-1]; m.revision > a.At || (m.revision == a.At && m.balance != a.Balance) {
 			wrong("missed transfer", fmt.Sprintf("account %d was made %d at %d", i, m.balance, m.revision), m.op)
 		}
 	}

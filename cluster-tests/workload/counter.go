@@ -277,7 +277,7 @@ func (c *Counter) list(ctx context.Context, e *Env, client int, n *Node, from, t
 			}
 		}
 		before := next
-		if next = page.Next; next < before || to > 0 && next == before {
+		if next = page.Next; next < before || (to > 0 && next == before) {
 			err = fmt.Errorf("changes from %d go on at %d", before, next)
 			p.Decided(Broken{err.Error()})
 			return 0, err
@@ -343,7 +343,7 @@ func (*Counter) Check(ops []history.Op) []Anomaly {
 				report("refused but there", fmt.Sprintf("it happened at %d", ch.Revision), w.op, o)
 			case w.decided && w.Revision != ch.Revision:
 				report("another answer", fmt.Sprintf("it happened at %d", ch.Revision), w.op, o)
-			case w.CAS && (known && w.Index != before || !known && w.Index >= changes.From):
+			case w.CAS && ((known && w.Index != before) || (!known && w.Index >= changes.From)):
 				// A compare-and-set must have required the revision of the key's previous change.
 				// If the list shows no previous change, the required revision must be older than
 				// the start of the list.

@@ -115,7 +115,7 @@ func (w *Expiry) Finish(ctx context.Context, e *Env) error {
 	began, ops := e.History.Now(), e.History.Ops(w.Name())
 	for deadline := began + longestTTL + lateExpiry; e.History.Now() < deadline; {
 		left, revision, err := e.Nodes[0].list(ctx, "expiry/", consistent)
-		if err == nil && len(left) == 0 || !retry.Sleep(ctx, slowPace) {
+		if (err == nil && len(left) == 0) || !retry.Sleep(ctx, slowPace) {
 			break
 		}
 		if err == nil && !slices.ContainsFunc(left, func(k Entry) bool { return !jumped(k.ModifyIndex, revision) }) {

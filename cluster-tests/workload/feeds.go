@@ -182,7 +182,7 @@ func (f *follower) list(ctx context.Context, e *Env, n *Node) (ok bool) {
 
 // saw sets f.over if c is the final change under the follower's prefix.
 func (f *follower) saw(c Change) {
-	f.over = f.over || string(c.KV.Value) == last && (f.in.Prefix != "feeds/" || c.KV.Key == lastFed(feedDirs-1))
+	f.over = f.over || (string(c.KV.Value) == last && (f.in.Prefix != "feeds/" || c.KV.Key == lastFed(feedDirs-1)))
 }
 
 // lastFed returns the key that Finish writes last under a prefix.
@@ -412,7 +412,7 @@ func (j *feedChecker) page(f *followed, in Follow, p Page) (kind, text string) {
 // index. A k of -1 means the whole index.
 func (j *feedChecker) gotAll(f *followed, index uint64, k int) (kind, text string) {
 	switch {
-	case len(f.rest) > 0 && (f.rest[0].Index < index || f.rest[0].Index == index && k < 0):
+	case len(f.rest) > 0 && (f.rest[0].Index < index || (f.rest[0].Index == index && k < 0)):
 		return "gap", fmt.Sprintf("%+v was left out before %d.%d", f.rest[0], index, k)
 	case index < f.index, index == f.index && k >= 0 && k < f.k:
 		return "going back", fmt.Sprintf("%d.%d after %d.%d", index, k, f.index, f.k)
@@ -436,7 +436,7 @@ func (j *feedChecker) event(f *followed, in Follow, e Event) (kind, text string)
 		// revisions. It then ends all streams, with an event that has its new revision. The checker does
 		// not know the edge's old revision, so it accepts such an event whenever history was compacted.
 		unverified := in.AtEdge && e.Index > 0 && e.Oldest > 1
-		if f.placed && (e.Oldest <= needed && !unverified || e.Oldest > j.past.From) {
+		if f.placed && ((e.Oldest <= needed && !unverified) || e.Oldest > j.past.From) {
 			return "compacted without cause", fmt.Sprintf("index %d was needed, and history goes back to %d", needed, j.past.From)
 		}
 		*f = followed{}
@@ -446,13 +446,13 @@ func (j *feedChecker) event(f *followed, in Follow, e Event) (kind, text string)
 	case e.Name == "" && !inside:
 		return j.gotAll(f, index, -1)
 	case listing:
-		if key, err = url.QueryUnescape(key); err != nil || key != e.KV.Key || f.listedAt != "" && f.listedAt != id {
+		if key, err = url.QueryUnescape(key); err != nil || key != e.KV.Key || (f.listedAt != "" && f.listedAt != id) {
 			return "broken answer", fmt.Sprintf("id %q of %s, after a list as of %q", e.ID, e.KV.Key, f.listedAt)
 		}
 		f.listed, f.listedAt = append(f.listed, e.KV), id
 		return "", ""
 	case e.Name == "sync":
-		if f.listedAt != "" && f.listedAt != id || e.Index != index {
+		if (f.listedAt != "" && f.listedAt != id) || e.Index != index {
 			return "broken answer", fmt.Sprintf("sync of %d with id %q, after a list as of %q", e.Index, e.ID, f.listedAt)
 		}
 		if index >= j.past.From {

@@ -51,7 +51,7 @@ func TestCheckInSync_FindsDivergence(t *testing.T) {
 			nodes := []*Node{fakeNode(t, "n1", "aa", one, "[]"), fakeNode(t, "n2", c.lineage, c.entries, c.sessions)}
 			err := CheckInSync(t.Context(), nodes)
 			var d *Divergence
-			if errors.As(err, &d) != c.diverged || !c.diverged && err != nil {
+			if errors.As(err, &d) != c.diverged || (!c.diverged && err != nil) {
 				t.Errorf("diverged: want %v, got %v", c.diverged, err)
 			}
 		})

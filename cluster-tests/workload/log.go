@@ -153,7 +153,7 @@ func readLog(ctx context.Context, n *Node, prefix string, to uint64) (Log, error
 		}
 		l.Changes = append(l.Changes, page.Changes...)
 		next = page.Next
-		if len(page.Changes) == 0 || to > 0 && next > to {
+		if len(page.Changes) == 0 || (to > 0 && next > to) {
 			l.To = max(page.Index, to)
 			break
 		}

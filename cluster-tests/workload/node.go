@@ -94,7 +94,7 @@ func (n *Node) record(h *history.History, req *http.Request, sent time.Duration,
 	}
 	switch {
 	case req.Method != http.MethodGet:
-	case q.Has("consistent") || q.Has("max_stale") || q.Has("min_index") || n.Voter && !q.Has("stale"):
+	case q.Has("consistent") || q.Has("max_stale") || q.Has("min_index") || (n.Voter && !q.Has("stale")):
 		r.Kind = history.LeaderRead
 	default:
 		r.Kind = history.LocalRead

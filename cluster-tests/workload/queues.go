@@ -146,7 +146,7 @@ func tenures(ops []history.Op, sessions map[string]*lease, past timeline) (all [
 	}
 	for _, o := range ops {
 		got, _ := o.Out.(LockResult)
-		if !got.OK || o.Name != "lock" && o.Name != "acquire" {
+		if !got.OK || (o.Name != "lock" && o.Name != "acquire") {
 			continue
 		}
 		t := tenure{LockRequest: o.In.(LockRequest), granted: o, token: got.Index, lost: past.restoring(o, got.Index) != nil}
@@ -215,7 +215,7 @@ func (*Queues) checkAcross(ops []history.Op, past timeline) []Anomaly {
 func (l *lease) endAtRecoveries(created uint64, past timeline) (found []Anomaly) {
 	for _, r := range past {
 		promoted := r.Kind == Promotion && created < r.At
-		if promoted || r.Kind == Restore && r.Disturbed && !r.op.Before(l.opened) {
+		if promoted || (r.Kind == Restore && r.Disturbed && !r.op.Before(l.opened)) {
 			l.destroyed = min(l.destroyed, r.op.Call)
 		}
 		if renewal := l.renewed[len(l.renewed)-1]; promoted && r.op.Before(renewal) {

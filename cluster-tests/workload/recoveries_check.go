@@ -93,7 +93,7 @@ func (r *Recovery) allows(key string) bool {
 		return got.same(before)
 	case slices.Contains(r.Meanwhile, key) && got.same(before):
 		return true
-	case want.Session != "" && (got.Key == "" || r.Kind == Undo && got.same(before)):
+	case want.Session != "" && (got.Key == "" || (r.Kind == Undo && got.same(before))):
 		return true // the value may have ended with its session, and Queues checks those that must
 	case r.Kind == Undo:
 		return got.sameValue(want) && got.Session == ""

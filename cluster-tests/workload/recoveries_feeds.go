@@ -130,13 +130,13 @@ func (t timeline) checkReset(s *stretch) (kind, text string) {
 	justified := false
 	for _, r := range t {
 		sawLost := t.lostBy(s.after) == r || t.lostBy(s.reached) == r || slices.ContainsFunc(s.changes, func(c Change) bool { return t.lostBy(c.Index) == r })
-		needed := sawLost || r.Kind == Restore && s.after < r.At
+		needed := sawLost || (r.Kind == Restore && s.after < r.At)
 		if needed && s.reached >= r.At {
 			return "not told to start over", fmt.Sprint("the follower continued past the ", r)
 		}
 		// An edge ends all of its streams when it replaces its own history.
 		atEdge := r.Kind != Undo && s.op.In.(Follow).AtEdge && s.opened < r.At
-		justified = justified || (needed || atEdge) && !s.op.Before(r.op)
+		justified = justified || ((needed || atEdge) && !s.op.Before(r.op))
 	}
 	if s.reset && !justified {
 		return "compacted without cause", "no recovery has discarded this position"

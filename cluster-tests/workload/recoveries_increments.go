@@ -79,7 +79,7 @@ func applications(ops []history.Op, past timeline) (applied, unseen []settledInc
 			if r.forgets(got.Revision) && r.op.Before(o) {
 				found = append(found, anomaly("acknowledged but not so", "the response describes a discarded write", r.op, o))
 			}
-			forgotten = forgotten || r.forgets(first.Revision) && r.At <= got.Revision
+			forgotten = forgotten || (r.forgets(first.Revision) && r.At <= got.Revision)
 		}
 		if !repeated || forgotten {
 			applied, latest[inc.ID] = append(applied, s), s

@@ -46,7 +46,7 @@ func runAcross(t *testing.T, w recoverable, begin func(*testHistory), cases []ac
 				add(&h)
 			}
 			found := w.checkAcross(h, c.past)
-			if c.want != "" && len(found) == 0 || slices.ContainsFunc(found, func(a Anomaly) bool { return a.Kind != c.want }) {
+			if (c.want != "" && len(found) == 0) || slices.ContainsFunc(found, func(a Anomaly) bool { return a.Kind != c.want }) {
 				t.Errorf("found %v, want %q", found, c.want)
 			}
 		})

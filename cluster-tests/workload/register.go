@@ -296,7 +296,7 @@ const leaderLease = 100 * time.Millisecond
 func operations(all []access) []porcupine.Operation {
 	var out []porcupine.Operation
 	for _, a := range all {
-		if a.Outcome == history.Refused || a.kind == readOp && (a.read.Mode.local() || a.read.Crowded) {
+		if a.Outcome == history.Refused || (a.kind == readOp && (a.read.Mode.local() || a.read.Crowded)) {
 			continue
 		}
 		call := int64(a.Call)

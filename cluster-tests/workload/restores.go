@@ -199,7 +199,7 @@ func pairsView(applied uint64, entries []Entry) PairsView {
 	found := map[string]int{}
 	for _, e := range entries {
 		pair, half, ok := strings.Cut(strings.TrimPrefix(e.Key, "restores/"), "/")
-		if !ok || half != "a" && half != "b" {
+		if !ok || (half != "a" && half != "b") {
 			continue
 		}
 		here := KeyPair{pair, string(e.Value), e.ModifyIndex}

@@ -205,7 +205,7 @@ func (w *Semaphores) Check(ops []history.Op) []Anomaly {
 	for _, o := range ops {
 		if s, ok := o.In.(Swap); ok {
 			if got, ok := o.Out.(LockResult); ok && got.Index >= l.From &&
-				(got.OK && there[s.Writer] != got.Index || !got.OK && there[s.Writer] > 0) {
+				((got.OK && there[s.Writer] != got.Index) || (!got.OK && there[s.Writer] > 0)) {
 				found = append(found, anomaly("acknowledged but not so", fmt.Sprintf("the log has it at index %d", there[s.Writer]), o))
 			}
 		}

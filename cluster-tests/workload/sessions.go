@@ -553,7 +553,7 @@ func (t *lockChecker) checkResponses(ops []history.Op, l Log) (found []Anomaly) 
 		switch wrote := string(e.Value) == g.Value; {
 		case got.OK && (!wrote || e.Session != map[string]string{"acquire": g.Session}[o.Name]), got.OK && got.Lock != 0 && got.Lock != e.LockIndex:
 			found = append(found, anomaly("acknowledged but not so", text, o))
-		case !got.OK && (e.Session == g.Session || o.Name == "acquire" && e.Session == "" && got.Index < key.delayed):
+		case !got.OK && (e.Session == g.Session || (o.Name == "acquire" && e.Session == "" && got.Index < key.delayed)):
 			found = append(found, anomaly("refused without cause", text, o))
 		}
 	}

@@ -190,7 +190,7 @@ func (w *Subsets) pry(ctx context.Context, e *Env, n *Node, q probe) history.Out
 		return recordOutcome(p, a, err, nil)
 	}
 	return recordOutcome(p, a, err, func(a Response) (any, error) {
-		if q.partial && bytes.Contains(a.Body, []byte(foreignFolder)) || !q.partial && a.Status != http.StatusMisdirectedRequest {
+		if (q.partial && bytes.Contains(a.Body, []byte(foreignFolder))) || (!q.partial && a.Status != http.StatusMisdirectedRequest) {
 			return nil, fmt.Errorf("the edge must not hold this, but responds with %d %.200q", a.Status, a.Body)
 		}
 		return a.Status, nil

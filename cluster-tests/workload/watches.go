@@ -335,7 +335,7 @@ func (p *keyHistory) wrong(target string, seen WaitResult) string {
 	index, what := p.differs(target, seen.Applied, seen.Entries)
 	// For a target that never existed, or a deleted key, the index may be that of the whole key
 	// space.
-	none := index == 0 || len(seen.Entries) == 0 && !strings.HasSuffix(target, "/")
+	none := index == 0 || (len(seen.Entries) == 0 && !strings.HasSuffix(target, "/"))
 	switch {
 	case what != "":
 		return what

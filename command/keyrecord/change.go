@@ -25,7 +25,7 @@ func (p Position) WholeRevision() uint64 {
 
 // Before reports whether p comes before q in history.
 func (p Position) Before(q Position) bool {
-	return p.Revision < q.Revision || p.Revision == q.Revision && p.K < q.K
+	return p.Revision < q.Revision || (p.Revision == q.Revision && p.K < q.K)
 }
 
 // Change is one change of a key.

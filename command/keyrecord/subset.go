@@ -25,7 +25,7 @@ func NewSubset(prefixes ...string) (s Subset) {
 // Covers reports whether the subset has all keys that begin with prefix, which may be a whole key.
 func (s Subset) Covers(prefix string) bool {
 	i, found := slices.BinarySearch(s, prefix)
-	return found || i > 0 && strings.HasPrefix(prefix, s[i-1])
+	return found || (i > 0 && strings.HasPrefix(prefix, s[i-1]))
 }
 
 // Intersect returns the subset of the keys that are in both s and o.

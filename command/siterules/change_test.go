@@ -11,7 +11,7 @@ func TestSitePolicyChange_KeepsWhatItDoesNotName(t *testing.T) {
 	for _, c := range []SitePolicyChange{{Site: "s", ReadOnly: &on}, {Site: "s", NoKeys: &on}} {
 		on = true
 		p := c.Apply(base)
-		if p.Validate() != nil || p.ReadOnly && p.AllowsPrefix("s", "b/") || p.NoKeys && p.Subset("s").Covers("a/") {
+		if p.Validate() != nil || (p.ReadOnly && p.AllowsPrefix("s", "b/")) || (p.NoKeys && p.Subset("s").Covers("a/")) {
 			t.Errorf("%+v is invalid or has no effect", p)
 		}
 		if on = false; !reflect.DeepEqual(c.Apply(p), base) {

@@ -106,9 +106,9 @@ func (p *SitePolicy) AllowsPrefix(site, prefix string) bool {
 	if len(writable) == 0 && !p.NoKeys {
 		writable = p.Prefixes
 	}
-	return p.Unrestricted || !p.ReadOnly && slices.ContainsFunc(writable, func(allowed string) bool {
+	return p.Unrestricted || (!p.ReadOnly && slices.ContainsFunc(writable, func(allowed string) bool {
 		return strings.HasPrefix(prefix, strings.ReplaceAll(allowed, SitePlaceholder, site))
-	})
+	}))
 }
 
 // Subset returns the keys that the edges of a site hold under this policy, which may be nil.

@@ -56,7 +56,7 @@ func ValidateSiteSelector(selector string) error {
 func SelectsSite(selector, site string, labels Labels) bool {
 	for term := range strings.SplitSeq(selector, selectorAnd) {
 		key, value, isLabel := strings.Cut(term, "=")
-		if isLabel && (value == "" || labels[key] != value) || !isLabel && !MatchSite(term, site) {
+		if (isLabel && (value == "" || labels[key] != value)) || (!isLabel && !MatchSite(term, site)) {
 			return false
 		}
 	}

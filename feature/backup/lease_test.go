@@ -46,7 +46,7 @@ func (m fakeMember) Read(ctx context.Context, o command.ReadOptions, fn func(com
 func (m fakeMember) Claim(context.Context, string, []byte) (bool, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if vacant := time.Since(m.ends); m.holder != m.name && (vacant < 0 || !m.hangs && vacant < 3*time.Second) {
+	if vacant := time.Since(m.ends); m.holder != m.name && (vacant < 0 || (!m.hangs && vacant < 3*time.Second)) {
 		return false, nil
 	}
 	m.holder, m.ends = m.name, time.Now().Add(tasklease.Duration)

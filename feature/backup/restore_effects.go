@@ -237,7 +237,7 @@ func (r *restoration) access(mode command.ACLMode, now time.Time) error {
 		r.add(command.EffectExpose, "the source required TLS between nodes, but this cluster does not, so a host without a certificate can join it and get all keys")
 	}
 	// A restore raises the mode of a cluster that has no tokens, and the mode allow if the file states a stricter one.
-	staysOpen := mode == command.ACLAllow && r.mode == "" || mode == command.ACLOff && r.mode != command.ACLOff && current.HasAny(command.SettingsOfSecrets)
+	staysOpen := (mode == command.ACLAllow && r.mode == "") || (mode == command.ACLOff && r.mode != command.ACLOff && current.HasAny(command.SettingsOfSecrets))
 	if staysOpen && len(acl.ValidTokens(r.Settings, now)) > 0 {
 		r.add(command.EffectExpose, "the source had ACLs, but this cluster stays in the ACL mode %s, so the restored keys need no token", mode)
 	}

@@ -85,7 +85,7 @@ func (s SettingValues) RestrictionsSince(earlier SettingValues) []string {
 		}
 		if is(command.SettingsOfLockouts, &lockout) {
 			found = append(found, fmt.Sprintf("%q was locked out", lockout.Name()))
-		} else if is(command.SettingsOfJoinTokens, &token) && (token.Revoked || token.UsedBy != "" && token.Expires.After(time.Now())) {
+		} else if is(command.SettingsOfJoinTokens, &token) && (token.Revoked || (token.UsedBy != "" && token.Expires.After(time.Now()))) {
 			found = append(found, fmt.Sprintf("the join token %q was revoked or used up", token.ID))
 		}
 	}

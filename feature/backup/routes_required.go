@@ -138,7 +138,7 @@ func (a *api) awaitRequired(x *http.Exchange, prefix string) (required bool, err
 	_, err = a.server.Unguarded().Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
 		all, _, err := command.ReadJournalRequirements(v)
 		members, membersErr := v.Members()
-		if len(all) > 0 || a.server.IsEdge() && command.AllSupport(members, command.LevelFleets) {
+		if len(all) > 0 || (a.server.IsEdge() && command.AllSupport(members, command.LevelFleets)) {
 			barrier = command.JournalBarrier(prefix, v.Revision())
 		}
 		return cmp.Or(err, membersErr)

@@ -390,7 +390,7 @@ func (a *api) uploadedChanges(body io.Reader, prefix string) undo.Log {
 func (u *undoRun) checkPlanInHistory() error {
 	r := &u.req
 	strict, err := u.x.Query.Boolean(http.ParamStrict)
-	if err != nil || r.Index >= u.oldest || r.Last > 0 && !r.Force {
+	if err != nil || r.Index >= u.oldest || (r.Last > 0 && !r.Force) {
 		return err
 	}
 	u.plan.Warning = fmt.Sprintf("revision %d is no longer in history, so keys that were deleted after the plan may be recreated", r.Index)

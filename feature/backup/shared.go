@@ -38,7 +38,7 @@ func (s *Service) checkSharing(ctx context.Context, self string) {
 			}
 		}
 		stop()
-		if revision == 0 || revision == checked && time.Now().Before(next) {
+		if revision == 0 || (revision == checked && time.Now().Before(next)) {
 			continue
 		}
 		differs, err := s.differsFromWriter(ctx, journal.Dir(record.Location))

@@ -63,7 +63,7 @@ func (s *Service) Backup(ctx context.Context) (b command.Backup, err error) {
 			b.UnrecordedMoves = append(b.UnrecordedMoves, m.From)
 		}
 	}
-	if b.Coverage, err = s.historyCoverage(); err != nil || b.Settings == nil && len(records) == 0 {
+	if b.Coverage, err = s.historyCoverage(); err != nil || (b.Settings == nil && len(records) == 0) {
 		return b, err
 	}
 	journals, err := s.Journals(ctx)

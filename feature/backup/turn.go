@@ -116,7 +116,7 @@ func (t *turn) vacancyNeeded(ctx context.Context, dir journal.Dir, role command.
 // lacksVolume reports whether a writer with the status ack must leave the backup to other members, because dir
 // lacks its files. restart allows the writer to begin without them.
 func (s *Service) lacksVolume(ctx context.Context, dir journal.Dir, ack *command.JournalAck, restart bool) bool {
-	if len(s.state.Members()) == 1 || restart && ack.Durable.Revision == 0 {
+	if len(s.state.Members()) == 1 || (restart && ack.Durable.Revision == 0) {
 		return false
 	}
 	reached := max(ack.Since, s.recordedEnd(dir))

@@ -67,7 +67,7 @@ func Assess(survey Survey) (Situation, error) {
 		}
 		members[r.Epoch] = merge(members[r.Epoch], r.Members)
 		s.LatestEpoch = max(s.LatestEpoch, r.Epoch, r.LatestEpoch)
-		s.Quorum = s.Quorum || r.LatestEpoch <= r.Epoch && (hasQuorum(r.Members) || hasQuorum(members[r.Epoch]))
+		s.Quorum = s.Quorum || (r.LatestEpoch <= r.Epoch && (hasQuorum(r.Members) || hasQuorum(members[r.Epoch])))
 	}
 	s.Members = members[s.Epoch]
 	for i, a := range s.Archives {
@@ -132,7 +132,7 @@ func (s *Situation) ChooseLearner(site string, obstacle func(command.Standing) e
 			sources = append(sources, m)
 		}
 		switch {
-		case m.Voter || m.Site == s.HomeSite || site != "" && m.Site != site:
+		case m.Voter || m.Site == s.HomeSite || (site != "" && m.Site != site):
 		case !m.Reachable || m.Unfit != "":
 			reasons = append(reasons, m.Name+": "+cmp.Or(m.Unfit, "it does not respond"))
 		case obstacle(m) != nil:
@@ -172,7 +172,7 @@ func (s *Situation) ChooseArchive() (Choice, error) {
 			usable = append(usable, a)
 		}
 	}
-	if len(usable) == 0 || named && len(reasons) > 0 {
+	if len(usable) == 0 || (named && len(reasons) > 0) {
 		return Choice{}, fmt.Errorf("%w: %s", ErrNoArchive, cmp.Or(strings.Join(reasons, "; "), "no location is known"))
 	}
 	best := slices.MaxFunc(usable, func(a, b Archive) int {

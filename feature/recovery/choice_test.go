@@ -74,7 +74,7 @@ func TestChooseArchive_TakesTheLatestOfThoseThatMayBeUsed(t *testing.T) {
 			Archives: []Archive{archive("old", "c", 3, ""), archive("new", "c", 5, ""), archive("broken", "c", 6, "corrupt"), archive("foreign", "d", 7, "")},
 		})
 		got, err := s.ChooseArchive()
-		if want == "" && !errors.Is(err, ErrNoArchive) || want != "" && fmt.Sprint(got.Source, " ", got.Later) != want || s.LatestEpoch != 3 {
+		if (want == "" && !errors.Is(err, ErrNoArchive)) || (want != "" && fmt.Sprint(got.Source, " ", got.Later) != want) || s.LatestEpoch != 3 {
 			t.Errorf("--from %q: %+v, %v, epoch %d", chosen, got, err, s.LatestEpoch)
 		}
 	}

@@ -65,7 +65,7 @@ func TestJournalRecover_RecoversOrReportsEveryStateOfAKey(t *testing.T) {
 		for key, c := range cells {
 			was, is, conflict := before[key], s.State(key), conflicts[key]
 			// A release that keeps the value does not count as a change.
-			unchanged := c.now == clitest.UntouchedKey || c.fork.Locked() && c.now == clitest.KeyState{Kind: "permanent", Value: c.fork.Value}
+			unchanged := c.now == clitest.UntouchedKey || (c.fork.Locked() && c.now == clitest.KeyState{Kind: "permanent", Value: c.fork.Value})
 			switch mayWrite := !was.Locked() && (unchanged || force); {
 			case is != was && (!mayWrite || conflict != ""):
 				t.Errorf("%s: %s was overwritten with %v", stage, key, is)

@@ -54,7 +54,7 @@ func TestJournalRecover_NeedsOnlyTheFilesWithLostWrites(t *testing.T) {
 			}
 			r := clitest.Run(t, "", "journal", "recover", dir, "--timeline", "1", "--dry-run")
 			complete := strings.Contains(r.Out, "2 keys; 0 conflicts") && strings.Contains(r.Out, "ephemeral  ends with its session")
-			if want := how != "last"; (r.Status == 0) != want || want && !complete {
+			if want := how != "last"; (r.Status == 0) != want || (want && !complete) {
 				t.Errorf("%s, repaired %v: %+v", fault, repaired, r)
 			}
 		}

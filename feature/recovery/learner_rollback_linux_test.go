@@ -70,7 +70,7 @@ func TestLearner_ServesAndKeepsLostWritesUntilItCanSaveThem(t *testing.T) {
 					if repair != nil {
 						time.Sleep(time.Minute)
 						r, meta, err := h.KV().Get(w.Ctx, "key", client.Stale())
-						if err != nil || string(r.Value) != "lost" || meta.Staleness > 0 && meta.Staleness < 2*time.Minute {
+						if err != nil || string(r.Value) != "lost" || (meta.Staleness > 0 && meta.Staleness < 2*time.Minute) {
 							w.Fatalf("a stale read returns %+v with staleness %v, and the error %v", r, meta.Staleness, err)
 						}
 						if got := h.Get("key", client.Consistent()); got == "lost" {

@@ -35,7 +35,7 @@ func setLockPause(x *http.Exchange) error {
 	if len(body.Withhold) > 0 && !body.Extend {
 		return http.BadRequest("Invalid Withhold: it only applies to an extension").Advise(`add "Extend": true`)
 	}
-	if body.Cause != "" && !body.Extend || len(body.Cause) > command.MaxKey {
+	if (body.Cause != "" && !body.Extend) || len(body.Cause) > command.MaxKey {
 		return http.BadRequest("Invalid Cause: it only applies to an extension, and cannot be longer than a key").Advise(`add "Extend": true, or shorten it`)
 	}
 	return changeLockPause(x, func(v command.View, p *command.LockPause) error {

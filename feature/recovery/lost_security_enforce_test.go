@@ -25,7 +25,7 @@ func changePolicy(h *agenttest.Host, name string, change command.SitePolicyChang
 func expectReadOnly(h *agenttest.Host, want bool) {
 	h.World.Helper()
 	status, body := h.Request(http.MethodPut, "/v1/kv/key?token="+h.World.Token, "value", "", "")
-	if want && !strings.Contains(body, "lost-security") || !want && status != http.StatusOK {
+	if (want && !strings.Contains(body, "lost-security")) || (!want && status != http.StatusOK) {
 		h.World.Errorf("a write at %s: got %d %s, want read-only to be %v", h, status, body, want)
 	}
 }
@@ -158,7 +158,7 @@ func TestRollback_GuardsTheSitesOfALostPolicy(t *testing.T) {
 		learner := w.Add("learner", "shop2", command.RoleLearner, n1)
 		agenttest.Launch(learner)
 		w.Within(agenttest.SettleTime, "the learner is rejected", func() bool {
-			return strings.Contains(w.Logs.String(), "would hold all keys") || learner.HasExited() && errors.Is(learner.Err, command.ErrForbidden)
+			return strings.Contains(w.Logs.String(), "would hold all keys") || (learner.HasExited() && errors.Is(learner.Err, command.ErrForbidden))
 		})
 	})
 }

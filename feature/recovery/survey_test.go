@@ -36,7 +36,7 @@ func TestAskNodes_FindsTheOtherMembersFromOneAddress(t *testing.T) {
 			if (r.Err != nil) != (r.Address == voter.Config.HTTP) || r.FromVoter() {
 				w.Errorf("the report of %s is %+v", r.Address, r)
 			}
-			wrong := func(m command.Standing) bool { return m.Reachable == m.Voter || m.Reachable && m.Revision < revision }
+			wrong := func(m command.Standing) bool { return m.Reachable == m.Voter || (m.Reachable && m.Revision < revision) }
 			if r.Err == nil && (len(r.Members) != 3 || slices.ContainsFunc(r.Members, wrong)) {
 				w.Errorf("%s reports the members %+v", r.Address, r.Members)
 			}

@@ -33,7 +33,7 @@ func TestListReports_QuotesAProgramOnlyToReadersOfAllItsPrefixes(t *testing.T) {
 		{prefix: "app/", held: "app/"},
 	} {
 		all, err := listReports(t.Context(), layeredReporter{held: c.held}, c.prefix, func(p string) bool { return strings.HasPrefix(p, c.readable) })
-		if err != nil || c.prefix != "" && len(all) != 1 || (all[0].Failure == "hunter2") != c.quoted {
+		if err != nil || (c.prefix != "" && len(all) != 1) || (all[0].Failure == "hunter2") != c.quoted {
 			t.Errorf("%+v: got %+v, %v", c, all, err)
 		}
 	}

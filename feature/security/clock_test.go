@@ -41,7 +41,7 @@ func TestWrongClock_SiteServesAndReconnects(t *testing.T) {
 					if meta := w.AwaitStaleRead(h); meta.StalenessKnown || meta.FreshAsOf.IsZero() || meta.FreshAsOf.After(stopped) || meta.LastContact < time.Since(stopped) {
 						w.Errorf("%s understates its staleness: %+v", h, meta)
 					}
-					if s := h.Status(); skew != 100*agenttest.Day && s.ClockProblem == "" || skew == 100*agenttest.Day && h != withSecret && !strings.Contains(s.TLS.Problem, "clock") {
+					if s := h.Status(); (skew != 100*agenttest.Day && s.ClockProblem == "") || (skew == 100*agenttest.Day && h != withSecret && !strings.Contains(s.TLS.Problem, "clock")) {
 						w.Errorf("%s does not blame the clock: %q, %+v", h, s.ClockProblem, s.TLS)
 					}
 				}

@@ -25,7 +25,7 @@ func (s *Service) checks() []health.Check {
 			return Restrictions(status, lost), err
 		}),
 		s.checkOfState("ACLs", func(v command.View, f health.Facts) ([]command.Condition, error) {
-			if mode, err := acl.RecordedMode(v); err != nil || mode == command.ACLOff && !s.api.ACLFlags().Enforces() {
+			if mode, err := acl.RecordedMode(v); err != nil || (mode == command.ACLOff && !s.api.ACLFlags().Enforces()) {
 				return nil, err
 			}
 			return acls.Conditions(v, f.Edges.Edges, time.Now())

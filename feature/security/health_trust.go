@@ -67,7 +67,7 @@ func (t Trust) peers() (members, all []peer) {
 	for _, site := range t.Sites {
 		for _, s := range site.Servers {
 			p := newPeer(s.Name, site.Name, s.Health)
-			p.plain = s.TLS == command.TLSUnused && !p.reported || p.reported && s.Health.TLS == nil
+			p.plain = (s.TLS == command.TLSUnused && !p.reported) || (p.reported && s.Health.TLS == nil)
 			p.remote = s.Role == command.RoleLearner && p.safeguards["https"] && p.Lifetime == ""
 			p.connected = p.reported && s.State != "unreachable"
 			members, versions[s.Version] = append(members, p), true

@@ -120,7 +120,7 @@ func (s *Service) putJoinToken(l Lockouts, x *http.Exchange) (any, error) {
 	}
 	switch {
 	case !siterules.NamePattern.MatchString(t.ID) || !siterules.NamePattern.MatchString(t.Site) || t.Expires.IsZero() ||
-		t.Role != command.RoleVoter && t.Role != command.RoleLearner && t.Role != command.RoleEdge:
+		(t.Role != command.RoleVoter && t.Role != command.RoleLearner && t.Role != command.RoleEdge):
 		return nil, http.BadRequest("ID, Site, Role and Expires must be set to the values of the join token")
 	case t.UsedBy != "" || t.UsedKey != "":
 		return nil, http.BadRequest("UsedBy and UsedKey are read-only")

@@ -27,7 +27,7 @@ func TestLogin_BindsTheTokenToItsSite(t *testing.T) {
 				w.Errorf("a login at %s is bound to %q", at, token.Sites)
 			}
 			for _, h := range hosts {
-				if _, _, err := h.As(token.SecretID).Put(w.Ctx, "key", nil); (err == nil) != (h.Site == at.Site) || err != nil && !errors.Is(err, command.ErrForbidden) {
+				if _, _, err := h.As(token.SecretID).Put(w.Ctx, "key", nil); (err == nil) != (h.Site == at.Site) || (err != nil && !errors.Is(err, command.ErrForbidden)) {
 					w.Errorf("with a token from %s, %s responds with %v", at, h, err)
 				}
 			}
@@ -56,7 +56,7 @@ func TestLogin_StaysAtItsSite(t *testing.T) {
 			if token, _, err := clients[name].Login(w.Ctx, how); err == nil || errors.Is(err, command.ErrForbidden) {
 				w.Errorf("%s site: got a token for %q and %v, want a temporary error", name, token.Sites, err)
 			}
-			if _, meta, err := clients[name].Get(w.Ctx, "key"); (err == nil) != reads || reads && meta.Site != "shop" {
+			if _, meta, err := clients[name].Get(w.Ctx, "key"); (err == nil) != reads || (reads && meta.Site != "shop") {
 				w.Errorf("%s site: a read at %q returned %v", name, meta.Site, err)
 			}
 		}

@@ -67,7 +67,7 @@ func (s *Service) postLogin(x *http.Exchange) error {
 		return err
 	}
 	// A client that tracks its site can then learn it from a saved secret, even after the token has expired.
-	if reply.PerSite || named != "" || len(reply.Sites) > 0 && site.IsTracked() {
+	if reply.PerSite || named != "" || (len(reply.Sites) > 0 && site.IsTracked()) {
 		reply.SecretID += "@" + s.api.Status().Site
 	}
 	return x.ReplyValue(reply)
@@ -179,7 +179,7 @@ func (s *Service) logIn(ctx context.Context, l provenance.Login) (*tokenReply, e
 		if version, err = grant(v, m, claims, &t); err != nil {
 			return err
 		}
-		if refused = t.PerSite && l.RefusesSiteRoot || len(t.Sites) > 0 && l.RefusesSiteScope; refused {
+		if refused = (t.PerSite && l.RefusesSiteRoot) || (len(t.Sites) > 0 && l.RefusesSiteScope); refused {
 			reply.PerSite, reply.Sites = t.PerSite, t.Sites
 			return nil
 		}
@@ -232,7 +232,7 @@ func newLoginToken(m *acl.AuthMethod, claims *login.Claims, l provenance.Login, 
 // grant gives t its name and its rights, and returns the version of the auth method that decided.
 func grant(v command.View, m *acl.AuthMethod, claims *login.Claims, t *acl.Token) (version uint64, err error) {
 	current, err := acl.AuthMethodByName(v, m.Name)
-	if errors.Is(err, acl.ErrNotFound) || err == nil && current.Modify != m.Modify {
+	if errors.Is(err, acl.ErrNotFound) || (err == nil && current.Modify != m.Modify) {
 		return 0, errMethodChanged
 	} else if err != nil {
 		return 0, err

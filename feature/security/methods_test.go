@@ -90,7 +90,7 @@ func TestLogin_AppliesBindingRules(t *testing.T) {
 		} {
 			c.createMethod(test.rules...)
 			status, body := c.loginAs(test.namespace)
-			if granted := test.want[0] == '"'; !strings.Contains(body, test.want) || granted != (status == 200) || !granted && status != 403 {
+			if granted := test.want[0] == '"'; !strings.Contains(body, test.want) || granted != (status == 200) || (!granted && status != 403) {
 				w.Errorf("%s: got %d %s, want %s", name, status, body, test.want)
 			}
 			c.expect("DELETE auth-method/k8s", "", 200, "")

@@ -148,7 +148,7 @@ func (s *Service) authorizeAll(x *http.Exchange) error {
 // is true, name is a key prefix, and a mirror that owns any key under it counts.
 func mirrorOver(all []remotecopy.Owned, name string, prefix bool) string {
 	for _, m := range all {
-		if m.Contains(name) || prefix && m.Overlaps(command.Scope{Prefix: name}) {
+		if m.Contains(name) || (prefix && m.Overlaps(command.Scope{Prefix: name})) {
 			return m.ID
 		}
 	}

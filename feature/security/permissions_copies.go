@@ -33,10 +33,10 @@ func (s *Service) findExposures(x *http.Exchange, asked []authorization) error {
 	for i := range asked {
 		key := who.Root + asked[i].Segment
 		copied := to + strings.TrimPrefix(key, from)
-		visible := seesRules || who.May(acl.Read, acl.Key, key) && who.May(acl.Write, acl.Key, copied)
-		switch at := slices.IndexFunc(readers, func(r acl.DeniedReader) bool { return i == 0 || visible && r.Gains(key, copied) }); {
+		visible := seesRules || (who.May(acl.Read, acl.Key, key) && who.May(acl.Write, acl.Key, copied))
+		switch at := slices.IndexFunc(readers, func(r acl.DeniedReader) bool { return i == 0 || (visible && r.Gains(key, copied)) }); {
 		case at < 0:
-			if slices.ContainsFunc(mirrors, func(j command.Job) bool { return i == 0 || visible && j.LeavesOut(key) && j.Sends(copied) }) {
+			if slices.ContainsFunc(mirrors, func(j command.Job) bool { return i == 0 || (visible && j.LeavesOut(key) && j.Sends(copied)) }) {
 				asked[i].ExposedTo = "a mirror"
 			}
 		case seesRules:
@@ -55,7 +55,7 @@ func (s *Service) findExposures(x *http.Exchange, asked []authorization) error {
 // those keys but cannot compare them with the jobs itself.
 func (s *Service) hiddenMirrors(x *http.Exchange, prefix string) ([]command.Job, error) {
 	who := x.Identity()
-	if !who.May(acl.Read, acl.Key, prefix) || who.Root == "" && x.MayReadTree("") && who.May(acl.Read, acl.Operator, "") {
+	if !who.May(acl.Read, acl.Key, prefix) || (who.Root == "" && x.MayReadTree("") && who.May(acl.Read, acl.Operator, "")) {
 		return nil, nil
 	}
 	jobs, err := s.api.Jobs(x.Context()) // this needs only the leader, as the copy does

@@ -53,7 +53,7 @@ func (a *accounts) Open(who *acl.Identity, rule http.Rule, now time.Time) http.A
 }
 
 func (a *accounts) GiveWay(ctx context.Context, who *acl.Identity, c command.Command) (paused bool) {
-	if c != nil && !share.IsLarge(c) || who.IsAdministrator() {
+	if (c != nil && !share.IsLarge(c)) || who.IsAdministrator() {
 		return false
 	}
 	length := share.ShortPause

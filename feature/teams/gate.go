@@ -93,7 +93,7 @@ func (g *gate) reserve(ctx context.Context, w *node.Write) (node.Hold, error) {
 	}
 	quotas := g.hourlyQuotas()
 	claim := g.estimate(w, quotas)
-	if claim.Owner == 0 && !quotas.Any() || g.state.Level() < command.LevelFleets {
+	if (claim.Owner == 0 && !quotas.Any()) || g.state.Level() < command.LevelFleets {
 		return nil, nil
 	}
 	lasts := claim.Hourly.Total()+claim.Amounts[accounting.ResourceResults]+claim.Amounts[accounting.ResourceSessions] > 0
@@ -154,7 +154,7 @@ func keepsOrGivesUp(op *command.TxnOp, rec *command.Record) bool {
 		return op.TTL == 0 || op.TTL == rec.TTL
 	}
 	locked := rec.Session != "" && rec.Session == op.Session
-	return renewal.RenewsOrReleases(op, rec) || locked && (op.Verb == command.VerbUnlock && len(op.Value) <= smallWrite || bytes.Equal(op.Value, rec.Value))
+	return renewal.RenewsOrReleases(op, rec) || (locked && ((op.Verb == command.VerbUnlock && len(op.Value) <= smallWrite) || bytes.Equal(op.Value, rec.Value)))
 }
 
 // refresh updates the ledger, as far as a write can wait for that.
@@ -206,7 +206,7 @@ func (g *gate) estimateHourly(claim *ledger.Claim, c command.Command, quotas *le
 		if op.Verb.Writes() && !op.Verb.Deletes() {
 			quotas.Add(&claim.Hourly, op.Key, len(op.Key)+len(op.Value))
 		}
-		mayRewrite = mayRewrite || op.Verb == command.VerbRenew && op.TTL != 0
+		mayRewrite = mayRewrite || (op.Verb == command.VerbRenew && op.TTL != 0)
 	}
 	if mayRewrite {
 		renewal.EveryPut(g.state, c, func(op *command.TxnOp, rec *command.Record) bool {
@@ -259,7 +259,7 @@ func (g *gate) awaitHistory(ctx context.Context, w *node.Write) bool {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	err := pacer.Wait(ctx, gap)
-	return err == nil || urgent && size <= share.LargestUrgent || g.isDue(w.Command)
+	return err == nil || (urgent && size <= share.LargestUrgent) || g.isDue(w.Command)
 }
 
 // isDue reports whether c writes a key that has used up a third of its TTL.

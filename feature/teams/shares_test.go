@@ -116,7 +116,7 @@ func TestShares_KeepRoomForOtherTeamsAcrossLeaders(t *testing.T) {
 					s.Errorf("one leader has counted %+v, and the next %+v", before, after)
 				}
 				time.Sleep(90 * time.Second)
-				if u := s.usageOf(r); u.Ratio() >= 0.5 || r == accounting.ResourceSessions && len(u.Owners) > 0 {
+				if u := s.usageOf(r); u.Ratio() >= 0.5 || (r == accounting.ResourceSessions && len(u.Owners) > 0) {
 					s.Errorf("after the expiry: %+v", u)
 				}
 				s.Must(use(s.Ctx, a, -1))

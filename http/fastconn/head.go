@@ -95,7 +95,7 @@ func (h *head) parse(s *Server, b []byte) (size int, v parseResult) {
 			}
 		}
 	}
-	if v == supported && (h.hosts != 1 || h.length > 0 && h.method != nethttp.MethodPut) {
+	if v == supported && (h.hosts != 1 || (h.length > 0 && h.method != nethttp.MethodPut)) {
 		v = unsupported
 	}
 	return len(b) - len(rest), v
@@ -204,7 +204,7 @@ func plainHost(host []byte) bool {
 // plainLength parses a Content-Length value, and reports whether it is a decimal number without
 // leading zeros that is at most maxBody.
 func plainLength(digits []byte) (n int64, ok bool) {
-	if len(digits) == 0 || digits[0] == '0' && len(digits) > 1 {
+	if len(digits) == 0 || (digits[0] == '0' && len(digits) > 1) {
 		return 0, false
 	}
 	for _, c := range digits {

@@ -49,7 +49,7 @@ func New(rules []Rule, defaultAccess Access) *Authorizer {
 		*keys = newRuleTree(append(limits, keys.rules...))
 	}
 	operates := a.Decide(Write, Operator, "")
-	a.administers = a.May(Write, ACL, "") || operates.Allowed && operates.Rule != nil
+	a.administers = a.May(Write, ACL, "") || (operates.Allowed && operates.Rule != nil)
 	return a
 }
 
@@ -214,7 +214,7 @@ func (t *ruleTree) search(name string, inclusive bool) int {
 	lo, hi := 0, len(t.rules)
 	for lo < hi {
 		mid := int(uint(lo+hi) >> 1)
-		if c := strings.Compare(t.rules[mid].Name, name); c < 0 || c == 0 && !inclusive {
+		if c := strings.Compare(t.rules[mid].Name, name); c < 0 || (c == 0 && !inclusive) {
 			lo = mid + 1
 		} else {
 			hi = mid

@@ -92,7 +92,7 @@ func UnscopedLogins(r Records) map[string][]string {
 // mayBind reports whether some claims could turn b.BindName into name.
 func (b *BindingRule) mayBind(name string) bool {
 	start, rest, templated := strings.Cut(b.BindName, "${")
-	return name == b.BindName || templated && strings.HasPrefix(name, start) && strings.HasSuffix(name, rest[strings.LastIndex(rest, "}")+1:])
+	return name == b.BindName || (templated && strings.HasPrefix(name, start) && strings.HasSuffix(name, rest[strings.LastIndex(rest, "}")+1:]))
 }
 
 // changedRecords shows records as they would be after a change. It serves only load and each, and omits revisions.
@@ -235,7 +235,7 @@ func lostRules(old, next []Rule) []Rule {
 		levels[target(r)] = append(levels[target(r)], r.Access)
 	}
 	return slices.DeleteFunc(slices.Clone(old), func(r Rule) bool {
-		return slices.ContainsFunc(levels[target(r)], func(a Access) bool { return a == r.Access || r.Access != Deny && a > r.Access })
+		return slices.ContainsFunc(levels[target(r)], func(a Access) bool { return a == r.Access || (r.Access != Deny && a > r.Access) })
 	})
 }
 

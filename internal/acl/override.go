@@ -74,7 +74,7 @@ func (o *Overrides) Records(m Member, v command.View, hash string) (Records, err
 // fetchesTokens reports whether a request with an unknown token should wait for the leader.
 func fetchesTokens(m Member) bool {
 	trails, responds := m.Trails()
-	return trails && responds || m.CannotApply()
+	return (trails && responds) || m.CannotApply()
 }
 
 // apply stores the settings of a response that differ from the member's, and reports whether there were any.

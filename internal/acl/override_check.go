@@ -43,7 +43,7 @@ type position struct {
 func positionOf(v command.View) position { return position{v.Cluster().Epoch, v.Revision()} }
 
 func (p position) isAfter(q position) bool {
-	return p.Epoch > q.Epoch || p.Epoch == q.Epoch && p.Revision > q.Revision
+	return p.Epoch > q.Epoch || (p.Epoch == q.Epoch && p.Revision > q.Revision)
 }
 
 // TokenCheck is a member's request to the leader. Unless it has a token or ranges, it asks for the
@@ -184,7 +184,7 @@ func (t *TokenChanges) compare(r Records, c TokenCheck, index int) error {
 		if theirs.Last != "" && s.Name > theirs.Last {
 			return false
 		}
-		if !isFetchedOnUse(s.Name) || theirs.Each[s.Name] != nil || theirs.Each == nil && s.CreateRevision <= c.Revision {
+		if !isFetchedOnUse(s.Name) || theirs.Each[s.Name] != nil || (theirs.Each == nil && s.CreateRevision <= c.Revision) {
 			ours[strings.Clone(s.Name)] = digestOf(s.Value)
 		}
 		return true

@@ -69,7 +69,7 @@ func (o *Overrides) Refresh(ctx context.Context, m Member) {
 // ask sends a request to the leader, and applies the response.
 func (o *Overrides) ask(ctx context.Context, m Member, c TokenCheck) (TokenChanges, error) {
 	changes, err := m.CheckTokens(ctx, c)
-	if err != nil || len(changes.Settings) == 0 && !changes.Gap {
+	if err != nil || (len(changes.Settings) == 0 && !changes.Gap) {
 		return changes, err
 	}
 	v, err := m.View()

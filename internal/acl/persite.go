@@ -133,7 +133,7 @@ func (i *Identity) VisitFrom(own, here string) *Visit {
 // Differs reports whether the two sites have different rules for any name under prefix.
 func (v *Visit) Differs(resource Resource, prefix string) bool {
 	return slices.ContainsFunc(v.differing, func(r Rule) bool {
-		return r.Resource == resource && (strings.HasPrefix(r.Name, prefix) || r.Prefix && strings.HasPrefix(prefix, r.Name))
+		return r.Resource == resource && (strings.HasPrefix(r.Name, prefix) || (r.Prefix && strings.HasPrefix(prefix, r.Name)))
 	})
 }
 

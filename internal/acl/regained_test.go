@@ -29,7 +29,7 @@ func TestRegained_NamesOnlyLostAccess(t *testing.T) {
 	} {
 		later := maps.Clone(earlier)
 		later[c.setting] = c.value
-		if got := strings.Join(Regained(earlier, later, time.Now()), "; "); !strings.Contains(got, c.want) || c.want == "" && got != "" {
+		if got := strings.Join(Regained(earlier, later, time.Now()), "; "); !strings.Contains(got, c.want) || (c.want == "" && got != "") {
 			t.Errorf("%+v: got %q", c, got)
 		}
 	}

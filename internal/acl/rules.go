@@ -255,7 +255,7 @@ func (p *policyParser) list(names []string, list *ast.ObjectList) error {
 		earlier, repeated := assigned[attribute]
 		if !repeated {
 			attributes = append(attributes, attribute)
-		} else if (earlier == nil) != (rule == nil) || rule != nil && earlier.Access != rule.Access {
+		} else if (earlier == nil) != (rule == nil) || (rule != nil && earlier.Access != rule.Access) {
 			p.reject(errorAt(item.Val.Pos(), "%s is set twice with different values; keep one of them", all[len(all)-1]))
 		}
 		// If an attribute is set twice, the last value wins, as in HCL. The exception is an earlier

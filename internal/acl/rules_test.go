@@ -183,7 +183,7 @@ func FuzzAuthorizer(f *testing.F) {
 				if longer == 0 {
 					longer = compareBool(best.Prefix, r.Prefix)
 				}
-				if !found || longer > 0 || longer == 0 && precedence(r) > precedence(best) {
+				if !found || longer > 0 || (longer == 0 && precedence(r) > precedence(best)) {
 					best, found = r, true
 				}
 			}

@@ -110,7 +110,7 @@ func (r *CoverageRecord) AddUnrecovered(lost command.Loss) bool {
 func (r *CoverageRecord) AddLosses(lost command.Coverage, now time.Time) {
 	for _, gap := range lost {
 		n := len(r.Losses)
-		if n == 0 || n < maxLosses && !(r.Losses[n-1].SameTimeline(&gap) && r.Losses[n-1].Last.Revision+1 == gap.First.Revision) {
+		if n == 0 || (n < maxLosses && !(r.Losses[n-1].SameTimeline(&gap) && r.Losses[n-1].Last.Revision+1 == gap.First.Revision)) {
 			r.Losses = append(r.Losses, command.Loss{Interval: gap, Noticed: now.UTC()})
 			continue
 		}

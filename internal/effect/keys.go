@@ -31,12 +31,12 @@ func (c Caller) root() string {
 
 // may reports whether the caller has access to the key with the given full name.
 func (c Caller) may(access acl.Access, key string) bool {
-	return c.Token == nil || strings.HasPrefix(key, c.Token.Root) && c.Token.May(access, acl.Key, key)
+	return c.Token == nil || (strings.HasPrefix(key, c.Token.Root) && c.Token.May(access, acl.Key, key))
 }
 
 // isPublic reports whether the key with the given full name can be read without a token.
 func (c Caller) isPublic(key string) bool {
-	return c.Token == nil || c.Anonymous != nil && c.Anonymous.May(acl.Read, acl.Key, key)
+	return c.Token == nil || (c.Anonymous != nil && c.Anonymous.May(acl.Read, acl.Key, key))
 }
 
 // get returns the record of key. Its ModifyRevision is 0 if it is absent, or if the caller cannot read it here.

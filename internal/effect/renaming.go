@@ -169,7 +169,7 @@ func (r *Renaming) tally(p *command.Plan) *tally {
 func (t *tally) add(name string, target target) {
 	key, copied, c := t.From+name, t.To+name, t.classOf(name)
 	c.target = target
-	c.entitled = t.seesRules() || t.may(acl.Read, key) && t.may(acl.Write, copied)
+	c.entitled = t.seesRules() || (t.may(acl.Read, key) && t.may(acl.Write, copied))
 	findings, known := t.classes[c]
 	if !known {
 		findings = t.compare(key, copied, c.entitled, target)
@@ -185,7 +185,7 @@ func (t *tally) add(name string, target target) {
 }
 
 func (c Caller) seesRules() bool {
-	return c.Token == nil || c.Token.Root == "" && c.Token.May(acl.Read, acl.ACL, "")
+	return c.Token == nil || (c.Token.Root == "" && c.Token.May(acl.Read, acl.ACL, ""))
 }
 
 // someSites replaces the names of sites for a caller without a token.
@@ -196,7 +196,7 @@ func (c Caller) isAnonymous() bool { return c.Token != nil && c.Token.Accessor =
 // compare returns the findings for one key, and records their subjects.
 func (t *tally) compare(key, copied string, entitled bool, target target) (findings []finding) {
 	note := func(applies bool, f finding, subject string) {
-		if !applies || f.kind == command.EffectExpose && target == unchanged {
+		if !applies || (f.kind == command.EffectExpose && target == unchanged) {
 			return
 		}
 		if !slices.Contains(findings, f) {

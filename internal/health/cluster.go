@@ -162,7 +162,7 @@ func ofLinks(f Facts, own command.ReplicaStatus, known []command.Condition) (lis
 			continue
 		}
 		s, at := f.named(max(l.From, l.To))
-		if other, otherAt := f.named(min(l.From, l.To)); s.Leader || s.Voter && !other.Voter {
+		if other, otherAt := f.named(min(l.From, l.To)); s.Leader || (s.Voter && !other.Voter) {
 			at = otherAt
 		}
 		if at.Name != "" {

@@ -151,7 +151,7 @@ func (m *Monitor) evaluate(ctx context.Context, passive bool) command.Conditions
 // explainsIsolation reports whether c is a reason why the node self cannot ask the leader.
 func explainsIsolation(c command.Condition, self condition.Subject) bool {
 	isOutage := slices.Contains(condition.Degraded.ExplainedBy, condition.KindOf(c)) && !condition.LinkFaulty.Is(c)
-	return condition.NoQuorum.Is(c) || c.Site == self.Site && (isOutage || condition.Degraded.Is(c))
+	return condition.NoQuorum.Is(c) || (c.Site == self.Site && (isOutage || condition.Degraded.Is(c)))
 }
 
 // fromOlderNodes applies the rules to the facts of nodes that keep no list.

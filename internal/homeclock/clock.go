@@ -170,7 +170,7 @@ func (s *state) now(host time.Time) time.Time {
 	if behind > Tolerance && behind <= maxDrift { // as after a correction by hand
 		return s.earliest
 	}
-	if behind > maxDrift || !s.assumed.IsZero() && host.Sub(known) > maxLeap {
+	if behind > maxDrift || (!s.assumed.IsZero() && host.Sub(known) > maxLeap) {
 		// Nothing shows any more whether the node was off during a jump or the clock was wrong.
 		if credible := s.assumed.Add(-s.doubted); credible.After(s.earliest) {
 			return credible
@@ -259,7 +259,7 @@ func notBefore(t, floor time.Time) time.Time {
 // tell its time, because it runs an earlier version, Earliest returns Trusted.
 func (c *Clock) Earliest() time.Time {
 	s, host := c.read()
-	if s.earliest.IsZero() || s.asked && !s.compared {
+	if s.earliest.IsZero() || (s.asked && !s.compared) {
 		return s.now(host)
 	}
 	return s.earliest
@@ -345,10 +345,10 @@ func (c *Clock) Seed(written, proven time.Time) {
 	c.update(func(s *state, _ time.Time) {
 		// The record may be much older than the replica, if it could not be written. A revision that is
 		// later than the proof was written while the leader's clock was wrong.
-		if written.Unix() > 0 && (s.earliest.IsZero() || written.After(s.earliest) && written.Before(proven)) {
+		if written.Unix() > 0 && (s.earliest.IsZero() || (written.After(s.earliest) && written.Before(proven))) {
 			s.earliest = written
 		}
-		if s.assumed.IsZero() || proven.After(s.assumed) && proven.Sub(s.assumed) <= maxLeap {
+		if s.assumed.IsZero() || (proven.After(s.assumed) && proven.Sub(s.assumed) <= maxLeap) {
 			s.assumed, s.doubted = proven, 0
 		}
 		if !s.earliest.IsZero() && !s.compared {

@@ -156,7 +156,7 @@ func (g *Group) Submit(ctx context.Context, w Write) (command.Result, error) {
 
 // admit returns an error if w must be rejected. The caller holds g.mu.
 func (g *Group) admit(w Write) error {
-	if g.term == 0 || g.locked || w.Term != 0 && w.Term != g.term || g.revoked.has(w.ID) {
+	if g.term == 0 || g.locked || (w.Term != 0 && w.Term != g.term) || g.revoked.has(w.ID) {
 		return command.ErrNotLeader
 	}
 	if g.cfg.Admit == nil {
@@ -196,7 +196,7 @@ func (g *Group) next() *batch {
 	}
 	writes, taken, size := g.pending[:0], 0, 0
 	for _, p := range g.pending {
-		if len(writes) == maxGroup || len(writes) > 0 && size+len(p.Encoded) > command.MaxEntry {
+		if len(writes) == maxGroup || (len(writes) > 0 && size+len(p.Encoded) > command.MaxEntry) {
 			break
 		}
 		taken++

@@ -80,7 +80,7 @@ func TestPacer_BatchesClientsThatWriteBackToBack(t *testing.T) {
 			size, latency := writers(t, c, 16, 100*time.Microsecond, seed)
 			// If entries do not slow each other down, small entries may be just as good, so only
 			// the latency is checked.
-			if share > 0 && size < 12 || latency > c.takes*12/10 {
+			if (share > 0 && size < 12) || latency > c.takes*12/10 {
 				t.Errorf("seed %d, an entry of %v delays another by %v of that: 16 writers make entries of %.1f writes, and wait %v",
 					seed, c.takes, share, size, latency)
 			}

@@ -46,7 +46,7 @@ func EveryPut(state State, c command.Command, accept func(*command.TxnOp, *comma
 			continue
 		}
 		rec, err := view.Get(op.Key)
-		if err != nil && !errors.Is(err, command.ErrKeyNotFound) || !accept(&op, &rec) {
+		if (err != nil && !errors.Is(err, command.ErrKeyNotFound)) || !accept(&op, &rec) {
 			return false
 		}
 		ok = true

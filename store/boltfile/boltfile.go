@@ -256,7 +256,7 @@ func findChecked(t Tree, key string) (Element, error) {
 		}
 		n := p.Last()
 		for i := range n.Count {
-			if e, err := n.Element(i); err != nil || n.Leaf && string(e.Key) == key {
+			if e, err := n.Element(i); err != nil || (n.Leaf && string(e.Key) == key) {
 				return e, err
 			} else if string(e.Key) <= key {
 				n.At = i

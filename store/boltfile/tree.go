@@ -32,7 +32,7 @@ func (t *Tree) load(n *Node, id uint64, depth int) (err error) {
 			return err
 		}
 	}
-	if !n.parse(page) || n.Count == 0 && !n.Leaf {
+	if !n.parse(page) || (n.Count == 0 && !n.Leaf) {
 		return t.Source.Corrupt(id, "is not part of a table")
 	}
 	n.trusted = t.Trusted

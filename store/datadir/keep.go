@@ -30,7 +30,7 @@ func KeepReplica(path, name string, mayChange bool) error {
 	dir := filepath.Dir(path)
 	earlier, _ := fs.Glob(os.DirFS(dir), AsidePrefix+"*"+KeptSuffix) // the pattern is valid
 	for _, other := range earlier {
-		if kept, err := os.Stat(filepath.Join(dir, other)); other == name || err == nil && os.SameFile(info, kept) {
+		if kept, err := os.Stat(filepath.Join(dir, other)); other == name || (err == nil && os.SameFile(info, kept)) {
 			return atomicfile.Sync(dir)
 		}
 	}

@@ -42,7 +42,7 @@ func Remedy(err error) string {
 	for _, r := range remedies {
 		for _, errno := range r.errs {
 			// bbolt keeps only the text of some errors, such as a failure to grow a file.
-			if errors.Is(err, errno) || err != nil && strings.HasSuffix(err.Error(), ": "+errno.Error()) {
+			if errors.Is(err, errno) || (err != nil && strings.HasSuffix(err.Error(), ": "+errno.Error())) {
 				return r.remedy
 			}
 		}

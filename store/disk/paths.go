@@ -83,7 +83,7 @@ func (d *Disk) displaced(prefer string) (path string, why error) {
 	d.paths.mu.Unlock()
 	for name, is := range held {
 		fi, err := os.Stat(name)
-		if errors.Is(err, fs.ErrPermission) || err == nil && slices.ContainsFunc(is, func(h os.FileInfo) bool { return os.SameFile(fi, h) }) {
+		if errors.Is(err, fs.ErrPermission) || (err == nil && slices.ContainsFunc(is, func(h os.FileInfo) bool { return os.SameFile(fi, h) })) {
 			continue
 		}
 		if err == nil || errors.Is(err, fs.ErrNotExist) {

@@ -154,10 +154,10 @@ func (c *Catalog) ScanRange(r NameRange, fn func(e Entry, digest uint64) bool) {
 	shared.seek(c.orEmpty().shared, r.From)
 	for len(own)+len(shared) > 0 {
 		first := &own
-		if len(own) == 0 || len(shared) > 0 && shared.current().Name < own.current().Name {
+		if len(own) == 0 || (len(shared) > 0 && shared.current().Name < own.current().Name) {
 			first = &shared
 		}
-		if t := first.current(); r.To != "" && t.Name >= r.To || !fn(t.Entry, t.digest) {
+		if t := first.current(); (r.To != "" && t.Name >= r.To) || !fn(t.Entry, t.digest) {
 			return
 		}
 		first.next()

@@ -110,7 +110,7 @@ func TestCatalog_AgreesWithASortedList(t *testing.T) {
 		}
 
 		whole := NameRange{fmt.Sprint("c/", r.IntN(5)), []string{"", "c/55", "c/8"}[r.IntN(3)]}
-		want = slices.DeleteFunc(want, func(e Entry) bool { return e.Name < whole.From || whole.To != "" && e.Name >= whole.To })
+		want = slices.DeleteFunc(want, func(e Entry) bool { return e.Name < whole.From || (whole.To != "" && e.Name >= whole.To) })
 		var got []Entry
 		for _, part := range c.Divide(whole, 4) {
 			sum, before := uint64(0), len(got)

@@ -34,7 +34,7 @@ func newItem(e Entry) *item {
 
 // outranks reports whether i belongs above other. It is false for items with the same name.
 func (i *item) outranks(other *item) bool {
-	return i.priority > other.priority || i.priority == other.priority && i.Name < other.Name
+	return i.priority > other.priority || (i.priority == other.priority && i.Name < other.Name)
 }
 
 // tally is the number of some entries, and the sum of their digests.
@@ -142,7 +142,7 @@ func appendDiffering(names []string, a, b *treap) []string {
 	if a.total() == b.total() {
 		return names
 	}
-	if a == nil || b != nil && b.outranks(a.item) {
+	if a == nil || (b != nil && b.outranks(a.item)) {
 		a, b = b, a
 	}
 	before, at, after := b.split(a.Name)

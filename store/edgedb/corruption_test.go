@@ -96,7 +96,7 @@ func repair(t *testing.T, r *Replica) {
 // wantRightOrDamaged reads and writes a replica that became corrupt after Open.
 func (f *intactFile) wantRightOrDamaged(t *testing.T, r *Replica, what string) {
 	check := func(op string, right bool, err error) {
-		if err == nil && !right || err != nil && (!errors.Is(err, command.ErrCorrupt) || r.Corruptions() == nil) {
+		if (err == nil && !right) || (err != nil && (!errors.Is(err, command.ErrCorrupt) || r.Corruptions() == nil)) {
 			t.Fatalf("%s: %s has a wrong result, or error %v with damage %v", what, op, err, r.Corruptions())
 		}
 	}

@@ -25,7 +25,7 @@ func TestReplay_RevealsHistoryInOrder(t *testing.T) {
 	note := func(c command.Change) bool { seen = append(seen, c.At.Revision); return true }
 	expect := func(err error, replaying bool, want ...uint64) {
 		t.Helper()
-		if command.IsReplaying(err) != replaying || err != nil && !replaying || !slices.Equal(seen, want) {
+		if command.IsReplaying(err) != replaying || (err != nil && !replaying) || !slices.Equal(seen, want) {
 			t.Errorf("got the revisions %v and %v, want %v", seen, err, want)
 		}
 		seen = nil

@@ -29,7 +29,7 @@ func (r *Replica) salvageCatalog(last progress) {
 	revision := s.Head.CatalogRevision
 	for _, commit := range commits {
 		listed := commit.TxID != 0
-		if commit.Root == s.reader.commit.Root || listed && commit.TxID < s.reader.commit.TxID {
+		if commit.Root == s.reader.commit.Root || (listed && commit.TxID < s.reader.commit.TxID) {
 			continue
 		}
 		res, err := rescue(&t, commit, nil, false)

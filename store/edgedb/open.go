@@ -120,7 +120,7 @@ func (r *Replica) openExisting() (*file, error) {
 	}
 	if err := cmp.Or(boltfile.CheckMetas(path), boltfile.Verify(path)); err != nil {
 		_, ofSystem := errors.AsType[*fs.PathError](err)
-		if ofSystem = ofSystem || disk.Remedy(err) != ""; ofSystem && !errors.Is(err, syscall.EIO) || errors.Is(err, command.ErrCorrupt) {
+		if ofSystem = ofSystem || disk.Remedy(err) != ""; (ofSystem && !errors.Is(err, syscall.EIO)) || errors.Is(err, command.ErrCorrupt) {
 			return nil, err // an error of the system does not show that the file is corrupt
 		}
 		return nil, command.ErrCorrupt.With("%s: %v", replicaName, err)

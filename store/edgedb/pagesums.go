@@ -86,7 +86,7 @@ func (p *pageSums) addTree(t *tree, id uint64, link []byte) error {
 		return err
 	}
 	n, err := boltfile.ParseNode(page)
-	if err != nil || link != nil && !bytes.Equal(n.Key(0), link) {
+	if err != nil || (link != nil && !bytes.Equal(n.Key(0), link)) {
 		return errPage
 	}
 	o := p.used[id]

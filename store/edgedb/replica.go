@@ -203,7 +203,7 @@ func outdatesSettings(old, next *Catalog) bool {
 	outdates := func(entry string) bool {
 		_, existed := old.Get(entry)
 		name, isSetting := strings.CutPrefix(entry, EntryOfSetting)
-		return isSetting && command.OutdatesSettings(name, !existed) || entry == EntryLost
+		return (isSetting && command.OutdatesSettings(name, !existed)) || entry == EntryLost
 	}
 	d := next.DiffFrom(old)
 	return slices.ContainsFunc(d.Delete, outdates) || slices.ContainsFunc(d.Put, func(e Entry) bool { return outdates(e.Name) })

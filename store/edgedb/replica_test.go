@@ -159,7 +159,7 @@ func TestReplica_ViewsSeeOneUpdate(t *testing.T) {
 				}
 				got, err := list(v)
 				setting, _, _ := v.Setting("n")
-				if n := strconv.FormatUint(v.Revision(), 10); v.Revision() < rev || n != "0" && (got != "a="+n+" b="+n || string(setting) != n) {
+				if n := strconv.FormatUint(v.Revision(), 10); v.Revision() < rev || (n != "0" && (got != "a="+n+" b="+n || string(setting) != n)) {
 					t.Errorf("revision %s after %d has %q and setting %q: %v", n, rev, got, setting, err)
 				}
 				rev = v.Revision()
@@ -218,7 +218,7 @@ func TestWatch_WakesOnlyTheChangedTargets(t *testing.T) {
 		if got := strings.Join(slices.Sorted(maps.Keys(channels)), " "); got != c.want || !isClosed(changed) {
 			t.Errorf("woke %q, want %q; Changed was closed: %t", got, c.want, isClosed(changed))
 		}
-		if c.want == "settings" && r.SettingsChanged() == settings || (c.want == "all" || c.want == "") && r.SettingsChanged() != settings {
+		if (c.want == "settings" && r.SettingsChanged() == settings) || ((c.want == "all" || c.want == "") && r.SettingsChanged() != settings) {
 			t.Errorf("SettingsChanged went from %d to %d when %q woke", settings, r.SettingsChanged(), c.want)
 		}
 	}

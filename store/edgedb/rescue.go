@@ -123,7 +123,7 @@ func usable(found []foundRecord, orphans bool) (records []record, missing gaps) 
 	var last []byte
 	open := found[0].gapAfter
 	for _, r := range found[1:] {
-		if !r.intact && r.key[0] != tableVersions || r.orphan && !orphans && r.key[0] == tableCatalog {
+		if (!r.intact && r.key[0] != tableVersions) || (r.orphan && !orphans && r.key[0] == tableCatalog) {
 			open = true
 			continue
 		}

@@ -68,7 +68,7 @@ func (b *busyReplica) countServed(t *testing.T, what string, r *Replica) (served
 		if errors.Is(err, command.ErrCorrupt) {
 			continue
 		}
-		if served++; string(rec.Value) != want || err != nil && !errors.Is(err, command.ErrKeyNotFound) {
+		if served++; string(rec.Value) != want || (err != nil && !errors.Is(err, command.ErrKeyNotFound)) {
 			t.Errorf("%s: %s at revision %d is %.5q with error %v, want %.5q", what, key, v.Revision(), rec.Value, err, want)
 			break
 		}

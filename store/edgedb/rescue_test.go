@@ -143,7 +143,7 @@ func (sp *specimen) compare(t *testing.T, what string, r *Replica) (o outcome) {
 	}
 	failed := func(op string, right bool, err error) bool {
 		t.Helper()
-		if err == nil && !right || err != nil && (!errors.Is(err, command.ErrCorrupt) || r.Corruptions() == nil) {
+		if (err == nil && !right) || (err != nil && (!errors.Is(err, command.ErrCorrupt) || r.Corruptions() == nil)) {
 			t.Fatalf("%s: %.40s has a wrong result, or error %v with damage %v", what, op, err, r.Corruptions())
 		}
 		return err != nil
@@ -390,7 +390,7 @@ func TestOpen_FailsOnlyTheLostEntriesOfALargeCatalog(t *testing.T) {
 			o := sp.open(t, what, func(files map[string][]byte) { files[replicaName][offset] ^= 1 })
 			// A deleted token next to the entry fails as well.
 			name, isSetting := strings.CutPrefix(string(key[1:]), EntryOfSetting)
-			if o.empty || o.fellBack || len(o.keys) > 0 || len(o.settings) > 3 || isSetting && !slices.Contains(o.settings, name) {
+			if o.empty || o.fellBack || len(o.keys) > 0 || len(o.settings) > 3 || (isSetting && !slices.Contains(o.settings, name)) {
 				t.Errorf("%s: %+v", what, o)
 			}
 		}

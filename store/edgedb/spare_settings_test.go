@@ -85,7 +85,7 @@ func TestOpen_IgnoresAnOutdatedSettingsFile(t *testing.T) {
 		if !current {
 			storetest.Write(t, filepath.Join(dir, settingsName), outdated)
 		}
-		if got, err := readSetting(t, open(t, dir), "acl/policy/p"); current && got != "denies" || !current && !errors.Is(err, command.ErrCorrupt) {
+		if got, err := readSetting(t, open(t, dir), "acl/policy/p"); (current && got != "denies") || (!current && !errors.Is(err, command.ErrCorrupt)) {
 			t.Errorf("the file is current: %v; the policy is %q, with error %v", current, got, err)
 		}
 	}

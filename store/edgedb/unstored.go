@@ -52,7 +52,7 @@ func (u *unstored) encode() []byte {
 func (u *unstored) encodeToFit(fits func([]byte) bool, stored *Catalog) []byte {
 	b := u.encode()
 	if !fits(b) { // sessions and new tokens revoke nothing
-		b = u.only(false, func(name string) bool { return isCommon(name) || tokenEntries.has(name) && stored.get(name) != nil }).encode()
+		b = u.only(false, func(name string) bool { return isCommon(name) || (tokenEntries.has(name) && stored.get(name) != nil) }).encode()
 	}
 	if !fits(b) {
 		b = u.only(true, isCommon).encode()
@@ -126,7 +126,7 @@ func (r *Replica) openUnstored() (u *unstored, incomplete bool) {
 func (r *Replica) applyUnstored(u *unstored, incomplete bool, spare *spare) {
 	s := r.current.Load()
 	head, c := s.Head, s.Catalog
-	if u != nil && u.commit != 0 && (u.commit == s.meta.commit || spare != nil && u.commit == spare.meta.commit && u.base == c.Digest()) {
+	if u != nil && u.commit != 0 && (u.commit == s.meta.commit || (spare != nil && u.commit == spare.meta.commit && u.base == c.Digest())) {
 		if u.base != c.Digest() { // more entries may have been lost since
 			u.diff.Delete = slices.DeleteFunc(u.diff.Delete, func(name string) bool { return name == EntryLost })
 		}
@@ -143,7 +143,7 @@ func (r *Replica) applyUnstored(u *unstored, incomplete bool, spare *spare) {
 // repairUnstored repeats a write that has failed. It also creates a missing file, and overwrites a corrupt one
 // once the next restart need not warn of it. The caller holds writing.
 func (r *Replica) repairUnstored() {
-	if r.stored != nil && r.cannotRecordRevocations.Load() || r.stored == nil && r.unstoredNeedsRepair && !r.mayHaveLostRevocations.Load() {
+	if (r.stored != nil && r.cannotRecordRevocations.Load()) || (r.stored == nil && r.unstoredNeedsRepair && !r.mayHaveLostRevocations.Load()) {
 		r.saveUnstored()
 	}
 }

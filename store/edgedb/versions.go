@@ -124,7 +124,7 @@ func (c *versionCursor) eachVersion(sel command.Versions, fn func(command.Change
 				c.next()
 			}
 		}
-		for ; c.isAt(key) && (c.at.Revision >= sel.Oldest || last.Revision > sel.Oldest && !c.deleted); c.next() {
+		for ; c.isAt(key) && (c.at.Revision >= sel.Oldest || (last.Revision > sel.Oldest && !c.deleted)); c.next() {
 			last = c.at
 			if change, ok := c.change(sel.Oldest); !ok || !fn(change) {
 				return false

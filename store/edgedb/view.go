@@ -108,7 +108,7 @@ func (v *View) parts(prefix string) (command.Subset, error) {
 	case v.s.served.Covers(prefix):
 		return whole, nil
 	case v.partial:
-		if parts := v.s.served.Intersect(whole); len(parts) > 0 || prefix == "" && !v.s.hasLostSubset() {
+		if parts := v.s.served.Intersect(whole); len(parts) > 0 || (prefix == "" && !v.s.hasLostSubset()) {
 			return parts, nil
 		}
 	}

@@ -217,7 +217,7 @@ func (v *View) KeyHistory(key string, fn func(command.Change) bool) error {
 			return false
 		}
 		created := !c.Deleted && c.Record.CreateRevision == c.At.Revision
-		if c.At.Revision <= oldest || created && c.Prev.Revision < oldest {
+		if c.At.Revision <= oldest || (created && c.Prev.Revision < oldest) {
 			c.Prev = command.Position{}
 		}
 		missing = c.Prev

@@ -374,7 +374,7 @@ func (r *recentEntries) add(logs []*raft.Log) {
 		}
 		r.ring[l.Index%uint64(len(r.ring))], r.next = l, l.Index+1
 		r.bytes += len(l.Data)
-		for r.next-r.low >= uint64(len(r.ring)) || r.bytes > recentBytes && r.next-r.low > 1 {
+		for r.next-r.low >= uint64(len(r.ring)) || (r.bytes > recentBytes && r.next-r.low > 1) {
 			r.dropLowest()
 		}
 	}

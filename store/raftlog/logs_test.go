@@ -929,7 +929,7 @@ func TestRecentEntries_StaysWithinLimits(t *testing.T) {
 				n++
 			}
 		}
-		if bytes != r.bytes || bytes > recentBytes && n > 1 || uint64(n) != r.next-r.low {
+		if bytes != r.bytes || (bytes > recentBytes && n > 1) || uint64(n) != r.next-r.low {
 			t.Fatalf("%d entries of %d bytes; noted %d to %d, %d bytes", n, bytes, r.low, r.next, r.bytes)
 		}
 		for i := r.low; i < r.next; i++ {

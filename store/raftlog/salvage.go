@@ -27,7 +27,7 @@ func Salvage(dir, kind string, after, term, to uint64) []*raft.Log {
 		}
 	}}
 	c.check(kind)
-	if conflict || to != End && uint64(len(entries)) != to-after {
+	if conflict || (to != End && uint64(len(entries)) != to-after) {
 		return nil
 	}
 	return entries

@@ -195,11 +195,11 @@ func (d *Rebuild) record(at schema.Position, rec *command.Record) error {
 	if name, ok := strings.CutPrefix(rec.Key, schema.SpaceSettings); ok {
 		survives := command.RulesOfSetting(name).SurvivesRebuild(rec.Value)
 		inherited := d.to.Succeed && rec.Key != schema.LockPauseKey
-		if !survives && !inherited || hasMembersName([]command.Member{d.Voter}, name, string(rec.Value)) {
+		if (!survives && !inherited) || hasMembersName([]command.Member{d.Voter}, name, string(rec.Value)) {
 			return nil
 		}
-		r.RequiresTLS = r.RequiresTLS || survives && rec.Key == tlsSettingKey
-		r.HasTokens = r.HasTokens || strings.HasPrefix(rec.Key, spaceTokens) && !strings.HasPrefix(rec.Key, spaceUses)
+		r.RequiresTLS = r.RequiresTLS || (survives && rec.Key == tlsSettingKey)
+		r.HasTokens = r.HasTokens || (strings.HasPrefix(rec.Key, spaceTokens) && !strings.HasPrefix(rec.Key, spaceUses))
 	} else if !Restorable(rec.Key) {
 		return nil
 	}

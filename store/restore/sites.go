@@ -55,7 +55,7 @@ func decodeSitePolicy(name, value string) (p command.SitePolicy, ok bool) {
 // mayOverride reports whether p could take precedence over the other policy for some site. If both
 // policies use wildcards or labels, it may return true even though no such site exists.
 func mayOverride(p, other command.SitePolicy) bool {
-	if siterules.IsSiteName(other.Site) || !siterules.IsSiteName(p.Site) && p.CompareSpecificity(&other) < 0 {
+	if siterules.IsSiteName(other.Site) || (!siterules.IsSiteName(p.Site) && p.CompareSpecificity(&other) < 0) {
 		return false
 	}
 	patternA, labelsA := siterules.SplitSiteSelector(p.Site)
@@ -188,7 +188,7 @@ func checkAddedSubsets(present, added map[string]string, home string, members []
 		if m.Site == home || p == nil || len(p.Prefixes) == 0 {
 			continue
 		}
-		if added[command.SettingsOfSitePolicies+p.Site] != "" || added[setting] != "" && siterules.SelectsByLabel(p.Site) {
+		if added[command.SettingsOfSitePolicies+p.Site] != "" || (added[setting] != "" && siterules.SelectsByLabel(p.Site)) {
 			return command.ErrSnapshotFile.With("the site policy %q (%s) would apply to site %s, whose member %s holds all keys: "+
 				"first remove the site's members, or run 'holdfast sites set' for %[3]q", p.Site, p.Describe(""), m.Site, m.Name)
 		}

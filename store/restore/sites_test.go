@@ -93,7 +93,7 @@ func TestAddedSiteSettings_NeverWidensASiteThroughLabels(t *testing.T) {
 		"labels that exclude another": {settingsWith(nil, north), settingsWith(nil, south), 1},
 	} {
 		added, err := AddedSiteSettings(c.present, c.inSnapshot)
-		if c.added < 0 && !errors.Is(err, command.ErrSnapshotFile) || c.added >= 0 && (err != nil || len(added) != c.added) {
+		if (c.added < 0 && !errors.Is(err, command.ErrSnapshotFile)) || (c.added >= 0 && (err != nil || len(added) != c.added)) {
 			t.Errorf("%s: added %q, %v", name, added, err)
 		}
 	}

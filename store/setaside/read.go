@@ -28,7 +28,7 @@ func Read(in io.Reader, fn func(Change, command.Record)) error {
 			ttl, err = time.ParseDuration(c.TTL)
 		}
 		isChange, isMark := c.Key != "" && (c.Op == "put" || c.Op == "delete"), c.Op == NoChange && c.Incomplete
-		if err != nil || c.Revision == 0 || !isChange && !isMark {
+		if err != nil || c.Revision == 0 || (!isChange && !isMark) {
 			return fmt.Errorf("record %d is not a valid change", n)
 		}
 		fn(c, command.Record{Value: c.Value, Flags: c.Flags, TTL: ttl})

@@ -149,7 +149,7 @@ func CheckRecord(at schema.Position, rec *command.Record) error {
 	switch {
 	case rec.CreateRevision == 0 || rec.CreateRevision > at.Rev, rec.TTL != 0 && (schema.IsSystem(rec.Key) || command.CheckTTL(rec.TTL) != nil):
 		return command.ErrSnapshotFile.With("fields of revision %d.%d", at.Rev, at.K)
-	case rec.Key == "" || len(rec.Key) > command.MaxKey || !Includes(rec.Key) || schema.IsSystem(rec.Key) && rec.Session != "":
+	case rec.Key == "" || len(rec.Key) > command.MaxKey || !Includes(rec.Key) || (schema.IsSystem(rec.Key) && rec.Session != ""):
 		return command.ErrSnapshotFile.With("key %q cannot be stored", rec.Key)
 	}
 	if id, ok := strings.CutPrefix(rec.Key, schema.SpaceSessions); ok {

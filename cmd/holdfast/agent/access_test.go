@@ -30,7 +30,7 @@ func TestNodeRanges_AllowOnlyListedAndLocalAddresses(t *testing.T) {
 	}
 	dial := n.dialer(func(_ context.Context, address string) (net.Conn, error) { return fakeConn{nil, address}, nil })
 	for address, may := range map[string]bool{"10.1.2.3:1": true, "[::ffff:10.1.2.3]:1": true, "192.0.2.1:1": false, "192.0.2.9:1": true, "127.0.0.1:1": true, "[fd00::1]:1": false} {
-		if _, err := dial(t.Context(), address); (err == nil) != may || err != nil && !errors.Is(err, errRange) {
+		if _, err := dial(t.Context(), address); (err == nil) != may || (err != nil && !errors.Is(err, errRange)) {
 			t.Errorf("%s: %v", address, err)
 		}
 	}

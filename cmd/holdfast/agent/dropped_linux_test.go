@@ -75,7 +75,7 @@ func TestDroppedLearner_IsListedAndLearnsOfRevocationsAndItsLockout(t *testing.T
 				}
 				for selector, want := range map[string]bool{"*": false, "east": false, agenttest.Home: true} {
 					status, text := n1.Request("GET", "/v1/sites/"+selector+"/applied?index=1&wait=2s", "", "X-Consul-Token", w.Token)
-					if (status == 200) != want || !want && !strings.Contains(text, "waited for revision") {
+					if (status == 200) != want || (!want && !strings.Contains(text, "waited for revision")) {
 						w.Errorf("a wait for the sites %q ends with %d %s", selector, status, text)
 					}
 				}

@@ -263,7 +263,7 @@ func (r *edgeRun) enforcePeerRules(conns *peerConns) {
 	}
 	retry.Every(r.ctx, tlsSyncPeriod, func() {
 		needsTLS := r.certificates != nil && !r.certificates.plainAllowed()
-		conns.drop(func(c *peerConn) bool { return !r.ranges.admits(c.RemoteAddr()) || needsTLS && !c.encrypted() })
+		conns.drop(func(c *peerConn) bool { return !r.ranges.admits(c.RemoteAddr()) || (needsTLS && !c.encrypted()) })
 	})
 }
 

@@ -128,7 +128,7 @@ func (r *nodeRun) roomProblem(dir string) string {
 			need -= disk.Allocated(filepath.Join(dir, sub, f.Name()))
 		}
 	}
-	if free, err := disk.Free(dir); err == nil && free < uint64(max(need, 0)) || r.replacementTooLarge.Load() || d.state.RoomForTransfer() != nil {
+	if free, err := disk.Free(dir); (err == nil && free < uint64(max(need, 0))) || r.replacementTooLarge.Load() || d.state.RoomForTransfer() != nil {
 		return command.NoRoomForCopy
 	}
 	return ""

@@ -245,7 +245,7 @@ func (r *readOnlyRun) diagnose() error {
 	if unwritable != nil {
 		r.recovery.unusableStarts = 0
 	}
-	r.info.replacing = unwritable == nil && (r.cause.corrupt || diskBroken(r.cause) && r.recovery.unusableStarts > unusableStartsLimit)
+	r.info.replacing = unwritable == nil && (r.cause.corrupt || (diskBroken(r.cause) && r.recovery.unusableStarts > unusableStartsLimit))
 	switch {
 	case r.info.replacing:
 		r.readOnly = fmt.Errorf("%s (%s)", causeOf(r.cause), command.AwaitsNewCopy)

@@ -116,7 +116,7 @@ func runNode(ctx context.Context, cfg Config, host Host, rec *recovery) (err err
 		}
 		r.serve(r.monitorDisk)
 	}
-	if r.isRestartingLearner() || started && cfg.Role == command.RoleLearner && errors.Is(r.err, command.ErrAhead) {
+	if r.isRestartingLearner() || (started && cfg.Role == command.RoleLearner && errors.Is(r.err, command.ErrAhead)) {
 		rec.ports.keep()
 	}
 	if started {
@@ -281,7 +281,7 @@ func (r *nodeRun) identify() error {
 		return err
 	}
 	_, superseded := epochs.ForkAfter(a.identity.Forks, a.identity.Epoch)
-	r.promoted = a.identity.Promoted && !superseded || a.identity.Promotion != nil && a.identity.Promotion.Sealed
+	r.promoted = (a.identity.Promoted && !superseded) || (a.identity.Promotion != nil && a.identity.Promotion.Sealed)
 	if r.promoted && r.cfg.Role != command.RoleVoter {
 		r.log.Warn("this node became a voter when its site was promoted; start it with --role voter --home from now on")
 		r.cfg.Role, r.cfg.Home, r.promoted = command.RoleVoter, true, false
@@ -368,7 +368,7 @@ func (r *nodeRun) runPreflight() error {
 // Like a running learner, a restarted one stops only if it was removed. openState handles changed settings.
 func (r *nodeRun) fatalToMember(err error) error {
 	isRejection := command.ClassesCannotJoin.Has(err) || errors.Is(err, command.ErrForbidden)
-	if isRejection && !r.nodeConfig.Self.Role.MayVote() && !errors.Is(err, command.ErrRemoved) || r.mayComeFromEmptiedMember(err) {
+	if (isRejection && !r.nodeConfig.Self.Role.MayVote() && !errors.Is(err, command.ErrRemoved)) || r.mayComeFromEmptiedMember(err) {
 		return nil
 	}
 	return err

@@ -113,7 +113,7 @@ func (s *startup) keepState() { keepReplica(s.log, filepath.Join(s.cfg.DataDir, 
 
 // keepReplica preserves the file of a corrupt replica, which is no longer written to.
 func keepReplica(log hclog.Logger, path string) {
-	if info, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() == 0 {
+	if info, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) || (err == nil && info.Size() == 0) {
 		return
 	}
 	logKept(log, datadir.KeepReplica(path, asideName(time.Now())+datadir.KeptSuffix, false))

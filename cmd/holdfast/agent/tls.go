@@ -143,13 +143,13 @@ func (r *nodeRun) obtainCertificate() error {
 		// A node with data serves it even if its stored certificate is lost or cannot be replaced, and
 		// if the files that it was given are unusable, unless it would then fall back to plaintext.
 		local := cfg.Mode == TLSFiles || cfg.HasSecret()
-		if local && (!keep.HasData || c.plainAllowed()) || !local && pki.IsRejected(err) && !keep.HasData {
+		if (local && (!keep.HasData || c.plainAllowed())) || (!local && pki.IsRejected(err) && !keep.HasData) {
 			return r.noCertificate(err)
 		}
 		if !local && pki.IsRejected(err) && pki.NeverEnrolled(dir) {
 			c.missing = r.noCertificate(err)
 		}
-		if keep.HasData || !c.joinedWithTLS && !c.required.Load() {
+		if keep.HasData || (!c.joinedWithTLS && !c.required.Load()) {
 			// The node can serve its data, or is a member of a cluster that may not use TLS yet. It
 			// has no connections to other nodes if the cluster requires TLS.
 			r.log.Warn("cannot get a certificate yet; continuing without one", "because", err)
@@ -213,7 +213,7 @@ func (r *nodeRun) isVoterOrSpare() bool {
 // that its site needs.
 func (r *nodeRun) hasData() bool {
 	id := r.info.identity
-	return !r.cfg.Role.MayVote() && (id.ClusterID != "" || id.Edge && id.Starts > 0)
+	return !r.cfg.Role.MayVote() && (id.ClusterID != "" || (id.Edge && id.Starts > 0))
 }
 
 // beginLimit is how long a node with data delays its start to request a certificate.
@@ -374,7 +374,7 @@ func (c *certificates) state() command.TLSState {
 // because repairing the link would not be enough. c may be nil.
 func (c *certificates) explain(degraded string) string {
 	switch {
-	case degraded == "" || c == nil || c.keeper.Check() == nil || !c.present() && c.plainAllowed():
+	case degraded == "" || c == nil || c.keeper.Check() == nil || (!c.present() && c.plainAllowed()):
 		return degraded
 	case !c.present():
 		return "this node has no certificate, so other nodes reject it; " + degraded
@@ -413,7 +413,7 @@ func (r *nodeRun) syncTLSSetting() {
 	for retry.SleepOr(r.ctx, tlsSyncPeriod, changed) {
 		setting, at := r.info.tlsSetting()
 		if c != nil {
-			if has := c.present(); !c.plainAllowed() || has && !had {
+			if has := c.present(); !c.plainAllowed() || (has && !had) {
 				had = has
 				r.transport.Drop(func(end transport.Endpoint) bool { return !end.Encrypted })
 			}

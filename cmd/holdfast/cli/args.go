@@ -108,7 +108,7 @@ func takesNextArg(f *pflag.Flag, arg string) bool {
 func misplacedFlag(cmd *cobra.Command, arg string) error {
 	name := flagName(arg)
 	long := strings.HasPrefix(arg, "--")
-	if !long && len(name) > 1 || cmd == cmd.Root() && (arg == "--version" || arg == "-v") {
+	if (!long && len(name) > 1) || (cmd == cmd.Root() && (arg == "--version" || arg == "-v")) {
 		return nil
 	}
 	for _, sub := range cliutil.CommandsBelow(cmd) {

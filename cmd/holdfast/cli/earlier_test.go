@@ -30,7 +30,7 @@ func TestEarlierNames_HaveTheFlagsAndRulesOfTheirSuccessors(t *testing.T) {
 			}
 			compare := func(f *pflag.Flag) {
 				a, b := earlier.Flag(f.Name), current.Flag(f.Name)
-				if storeFlags[earlier.Name()] == f.Name || a == nil && name == "nodes" {
+				if storeFlags[earlier.Name()] == f.Name || (a == nil && name == "nodes") {
 					return
 				}
 				differs := func(table flagsByCommand) bool { return table.has(earlier, f.Name) != table.has(current, f.Name) }

@@ -210,7 +210,7 @@ func TestInput_WaitCanBeInterrupted(t *testing.T) {
 		cancel()
 		select {
 		case got := <-status:
-			if got != cliutil.ExitUnavailable || !strings.Contains(errs.String(), "interrupted") && !strings.Contains(errs.String(), "context canceled") {
+			if got != cliutil.ExitUnavailable || (!strings.Contains(errs.String(), "interrupted") && !strings.Contains(errs.String(), "context canceled")) {
 				t.Errorf("%q: status %d, %s", args, got, errs.String())
 			}
 		case <-time.After(20 * time.Second):

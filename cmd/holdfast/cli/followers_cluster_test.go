@@ -82,8 +82,8 @@ func (c *followedCluster) serve(node *followedNode, w http.ResponseWriter, r *ht
 	q, path := r.URL.Query(), r.URL.Path
 	number := func(text string) int { n, _ := strconv.ParseFloat(text, 64); return int(n) }
 	n, changed := c.look(node)
-	if q.Has("wait") && n.state == healthy && max(number(q.Get("index")), number(q.Get("from"))-1) >= n.applied ||
-		q.Has("wait") && n.state == cutOff && !q.Has("consistent") {
+	if (q.Has("wait") && n.state == healthy && max(number(q.Get("index")), number(q.Get("from"))-1) >= n.applied) ||
+		(q.Has("wait") && n.state == cutOff && !q.Has("consistent")) {
 		select {
 		case <-changed:
 		case <-time.After(100 * time.Millisecond):

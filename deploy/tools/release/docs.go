@@ -22,7 +22,7 @@ func isDoc(name string) bool {
 	if name == "docs" || strings.HasPrefix(name, "docs/") {
 		return path.Ext(name) != ".go"
 	}
-	return name == "LICENSE" || path.Dir(name) == "." && path.Ext(name) == ".md"
+	return name == "LICENSE" || (path.Dir(name) == "." && path.Ext(name) == ".md")
 }
 
 // addDocs adds the manual, the licence and the top-level Markdown files of the repository.

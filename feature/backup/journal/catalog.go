@@ -148,7 +148,7 @@ func List(ctx context.Context, s Store) (*Catalog, error) {
 			there[o.Name] = true
 		}
 		went := slices.ContainsFunc(before, func(o Object) bool { return !there[o.Name] && namePattern.MatchString(o.Name) })
-		if c := catalogOf(now); !went && (c.Err() == nil || try >= 3) || try == 100 {
+		if c := catalogOf(now); (!went && (c.Err() == nil || try >= 3)) || try == 100 {
 			return c, nil
 		}
 		before = now
@@ -179,7 +179,7 @@ func catalogOf(objects []Object) *Catalog {
 		if f.hasChanges() {
 			c.Files, c.Bytes = c.Files+1, c.Bytes+uint64(f.Size)
 		}
-		if order := f.compareEnd(&c.oldest); order < 0 || order == 0 && f.Kind == kindSegment {
+		if order := f.compareEnd(&c.oldest); order < 0 || (order == 0 && f.Kind == kindSegment) {
 			c.expired = append(c.expired, f)
 			continue
 		}

@@ -67,7 +67,7 @@ func (w *Writer) excludeCorrupt(ctx context.Context, v *locationState) error {
 		}
 		w.states[f.Name] = fileState{size: f.Size, unusable: state.unusable}
 		w.mu.Unlock()
-		if state.unusable || state.suspect && !w.verifySuspect(ctx, v.Catalog, f) {
+		if state.unusable || (state.suspect && !w.verifySuspect(ctx, v.Catalog, f)) {
 			excluded = append(excluded, f.Object)
 		}
 	}

@@ -77,7 +77,7 @@ func (w *Writer) maintainOnce(ctx context.Context, t Timeline) error {
 func (w *Writer) baseDue(s *Span) bool {
 	base := s.base(s.Last.Revision)
 	age := max(s.Last.Time.Sub(base.To.Time), time.Duration(s.Last.Stamp-base.To.Stamp))
-	return age >= w.cfg.BaseEvery || w.wantsBase.Load() || !base.Encrypted && len(w.cfg.Recipients) > 0
+	return age >= w.cfg.BaseEvery || w.wantsBase.Load() || (!base.Encrypted && len(w.cfg.Recipients) > 0)
 }
 
 // hasNewKeys reports whether a change of encryption keys calls for a new base. That is the case if
@@ -117,7 +117,7 @@ func (w *Writer) merge(ctx context.Context, c *Catalog) (first error) {
 					begin, size = i, 0
 				}
 				last := i+1 == len(s.Segments) || s.base(f.To.Revision) != s.base(f.From)
-				if size += f.Size; size >= limit || limit == mergeSizes[0] && last && i+1-begin >= mergeCount {
+				if size += f.Size; size >= limit || (limit == mergeSizes[0] && last && i+1-begin >= mergeCount) {
 					first = cmp.Or(first, w.mergeSegments(ctx, s.Segments[begin:i+1]))
 					for ; begin <= i; begin++ {
 						taken[begin] = true
@@ -179,7 +179,7 @@ func (w *Writer) expire(ctx context.Context, c *Catalog) error {
 			break
 		}
 	}
-	if w.cfg.Keep == 0 || oldest == nil || oldest.To.Lineage == c.Spans[0].First().Lineage || len(c.Spans) > 1 && w.mayHaveUnrecovered(ctx) {
+	if w.cfg.Keep == 0 || oldest == nil || oldest.To.Lineage == c.Spans[0].First().Lineage || (len(c.Spans) > 1 && w.mayHaveUnrecovered(ctx)) {
 		return nil
 	}
 	if err := w.noteRead(oldest, oldest.verifyChecksum(ctx, w.cfg.Store)); err != nil {

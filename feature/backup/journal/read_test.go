@@ -210,7 +210,7 @@ func TestReader_ReadsOrReportsRenamedFile(t *testing.T) {
 			delete(files, last)
 			delete(files, "manifest.json")
 			p, err := s.open(journaltest.With(files)).Newest()
-			if test.readable && (err != nil || p.Revision != s.Revision()) || !test.readable && (err == nil || !strings.Contains(err.Error(), test.rename(last))) {
+			if (test.readable && (err != nil || p.Revision != s.Revision())) || (!test.readable && (err == nil || !strings.Contains(err.Error(), test.rename(last)))) {
 				t.Errorf("%s: revision %d, %v", test.rename(last), p.Revision, err)
 			}
 		})

@@ -72,7 +72,7 @@ func (a *readAhead) blocks(f *File, later []File) ([]block, error) {
 func (a *readAhead) fill() {
 	for ; len(a.rest) > 0 && a.last.To.Revision < a.through; a.rest = a.rest[1:] {
 		if f := &a.rest[0]; f.continues(a.last.Timeline, a.last.To.Revision) {
-			if len(a.queue) == aheadFiles || len(a.queue) > 0 && a.queued+f.Size > aheadBytes {
+			if len(a.queue) == aheadFiles || (len(a.queue) > 0 && a.queued+f.Size > aheadBytes) {
 				return
 			}
 			a.begin(f)

@@ -73,7 +73,7 @@ func (c *Catalog) gaps() (all []gap) {
 				g.after = s
 			}
 		}
-		missing := g.after == nil && f.Kind == kindSegment || g.after != nil && g.after.Last.Revision < g.through
+		missing := (g.after == nil && f.Kind == kindSegment) || (g.after != nil && g.after.Last.Revision < g.through)
 		if missing && !slices.ContainsFunc(all, func(o gap) bool { return o.after == g.after && o.next.Timeline == f.Timeline }) {
 			all = append(all, g)
 		}

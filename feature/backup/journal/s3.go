@@ -67,7 +67,7 @@ func locateBucket(location string) (Store, error) {
 	}
 	named := cmp.Or(q.Get("endpoint"), os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"))
 	endpoint, err := url.Parse(cmp.Or(named, "https://s3.amazonaws.com"))
-	if err != nil || endpoint.User != nil || endpoint.Scheme != "http" && endpoint.Scheme != "https" || strings.Trim(endpoint.Path, "/") != "" {
+	if err != nil || endpoint.User != nil || (endpoint.Scheme != "http" && endpoint.Scheme != "https") || strings.Trim(endpoint.Path, "/") != "" {
 		return nil, errors.New("the endpoint parameter must have the form https://host:port")
 	}
 	profile := newAWSProfile(q.Get("profile"))

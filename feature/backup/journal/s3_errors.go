@@ -35,7 +35,7 @@ func (b *bucket) retry(ctx context.Context, doing activity, request func() error
 // a wrong address than an outage.
 func (b *bucket) transient(err error) bool {
 	if status := minio.ToErrorResponse(err).StatusCode; status != 0 {
-		return status >= 500 && status != http.StatusNotImplemented || status == http.StatusTooManyRequests || status == http.StatusRequestTimeout
+		return (status >= 500 && status != http.StatusNotImplemented) || status == http.StatusTooManyRequests || status == http.StatusRequestTimeout
 	}
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	return b.reached.Load() && !untrusted

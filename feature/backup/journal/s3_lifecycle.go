@@ -21,7 +21,7 @@ func (b *bucket) expiresAfter(ctx context.Context) (lifetime time.Duration) {
 	ctx, wait := withTether(ctx)
 	defer wait()
 	last := b.written.Load()
-	if last == nil || last.Expiration.IsZero() && last.VersionID == "" {
+	if last == nil || (last.Expiration.IsZero() && last.VersionID == "") {
 		return 0
 	}
 	expires := func(at time.Time) {
@@ -56,7 +56,7 @@ func (c *Config) checkLifecycle(ctx context.Context) error {
 		return nil
 	}
 	lifetime := store.expiresAfter(ctx)
-	if lifetime == 0 || c.Keep > 0 && lifetime >= c.Keep+c.BaseEvery {
+	if lifetime == 0 || (c.Keep > 0 && lifetime >= c.Keep+c.BaseEvery) {
 		return nil
 	}
 	return fmt.Errorf("a lifecycle rule of %s deletes files after %.1f days, while restores still need them; "+

@@ -34,7 +34,7 @@ func TestConfig_ReportsALifecycleRuleThatDeletesNeededFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 		err := (&Config{Store: store, Keep: tt.keep, BaseEvery: day}).checkLifecycle(t.Context())
-		if (err != nil) != tt.reported || err != nil && !strings.Contains(err.Error(), "after 7.4 days") {
+		if (err != nil) != tt.reported || (err != nil && !strings.Contains(err.Error(), "after 7.4 days")) {
 			t.Errorf("%+v: %v", tt, err)
 		}
 	}

@@ -59,7 +59,7 @@ func runProcess(ctx context.Context, words []string) ([]byte, error) {
 		cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	}
 	err := cmd.Run()
-	if err == nil || errors.Is(err, exec.ErrWaitDelay) && out.Len() > 0 {
+	if err == nil || (errors.Is(err, exec.ErrWaitDelay) && out.Len() > 0) {
 		return out.Bytes(), nil
 	}
 	if ownGroup && cmd.Process != nil {

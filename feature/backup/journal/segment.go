@@ -162,7 +162,7 @@ func (f *File) blocksIn(ctx context.Context, from Store, data *bytes.Buffer, tru
 // follows returns an error if the block's header shows that the block does not continue from the
 // given point.
 func (b *block) follows(f *File, at command.PointInTime) error {
-	if b.from.Revision > at.Revision || b.from.Revision == at.Revision && b.from.Lineage != at.Lineage {
+	if b.from.Revision > at.Revision || (b.from.Revision == at.Revision && b.from.Lineage != at.Lineage) {
 		return f.corruptError("it does not continue from revision %d of the preceding files", at.Revision)
 	}
 	return nil

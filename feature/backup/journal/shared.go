@@ -19,7 +19,7 @@ func (d Dir) IsOtherStorage(ctx context.Context, reached uint64) bool {
 		return false // Make fails here, or the directory cannot be examined
 	}
 	has, err := d.HasReached(ctx, reached)
-	return errors.Is(err, fs.ErrNotExist) || err == nil && !has
+	return errors.Is(err, fs.ErrNotExist) || (err == nil && !has)
 }
 
 // DeniesAccess reports whether this process may not write to d, or may not read one of the journal's files.

@@ -143,7 +143,7 @@ func TestWriter_TwoConcurrentWritersKeepEveryRevisionRestorable(t *testing.T) {
 		must(0, s.restore(early, 15)) // this reader's files have been merged since
 		early.Close()
 		s.files.Before(func(_ context.Context, call, name string) error {
-			if call != "list" && (call != "get" || name != "manifest.json" && name != journal.RollCallName) {
+			if call != "list" && (call != "get" || (name != "manifest.json" && name != journal.RollCallName)) {
 				t.Errorf("%s %s while nothing changes", call, name)
 			}
 			return nil

@@ -255,7 +255,7 @@ func (r *run) add(ctx context.Context, it item) error {
 		}
 	}
 	if it.last != nil {
-		it.intact = !it.followed && (it.last.Deleted && it.now == nil || !it.last.Deleted && keyplan.Same(&it.last.Record, it.now))
+		it.intact = !it.followed && ((it.last.Deleted && it.now == nil) || (!it.last.Deleted && keyplan.Same(&it.last.Record, it.now)))
 		it.last = &command.Change{At: it.last.At} // drop the value to bound memory
 	}
 	it.step.Then, it.step.Now, it.step.Action = describe(it.then), describe(it.now), actionOf(it.now, it.then)
@@ -369,7 +369,7 @@ func (r *run) checkConflicts(v command.View) error {
 			return err
 		}
 		// With Apply, the committer rechecks the keys that it is about to write.
-		if s.Conflict == command.ConflictMeanwhile || s.Conflict == "" && r.Resumed && !r.Apply {
+		if s.Conflict == command.ConflictMeanwhile || (s.Conflict == "" && r.Resumed && !r.Apply) {
 			if err := it.recheck(v, r.Index); err != nil {
 				return err
 			}
@@ -408,7 +408,7 @@ func (it *item) disturbsSemaphore(v command.View) (bool, error) {
 func (r *run) dependsOnHistory(it *item) bool {
 	switch {
 	case it.now == nil:
-		return it.current || !r.Force && it.last != nil
+		return it.current || (!r.Force && it.last != nil)
 	case r.Force, it.last != nil, it.step.Index == r.Mistake, r.Who == (command.UUID{}):
 		return false
 	}
@@ -454,7 +454,7 @@ func (r *run) conflictOf(it *item) string {
 
 // isOwn reports whether accessor is the request's token, or a token from another login of the same workload.
 func (r *Request) isOwn(accessor command.UUID) bool {
-	return accessor == r.Who || r.Login && accessor.SameWorkload(r.Who)
+	return accessor == r.Who || (r.Login && accessor.SameWorkload(r.Who))
 }
 
 // OnlyChange returns the revision that changed the prefix in the range (after, through], if exactly

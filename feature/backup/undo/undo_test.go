@@ -59,7 +59,7 @@ func TestRun_KeepsWritesByOtherAuthors(t *testing.T) {
 			for _, r.Apply = range []bool{false, true, true} {
 				repeated := c.Revision() > r.Index // the keys that are done are not listed again
 				sum, err := Run(t.Context(), c, r, func(steps []command.UndoStep, _ command.UndoProgress) error {
-					if s := steps[0]; s.Key != "f/again" && !repeated || s.Author.Accessor != other || s.Index != r.Index {
+					if s := steps[0]; (s.Key != "f/again" && !repeated) || s.Author.Accessor != other || s.Index != r.Index {
 						t.Errorf("the first step is %+v", s)
 					}
 					return nil

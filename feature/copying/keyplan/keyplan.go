@@ -40,7 +40,7 @@ func (s *Size) Add(bytes int) { s.Keys, s.Bytes = s.Keys+1, s.Bytes+bytes }
 // Fits reports whether one more key keeps the batch within limit. The first key always fits, so that
 // an oversized key gets a batch of its own.
 func (s *Size) Fits(bytes int, limit Size) bool {
-	return s.Keys == 0 || s.Keys < limit.Keys && s.Bytes+bytes <= limit.Bytes
+	return s.Keys == 0 || (s.Keys < limit.Keys && s.Bytes+bytes <= limit.Bytes)
 }
 
 // Reaches reports whether the batch is full, for a limit that the last key may exceed.

@@ -67,7 +67,7 @@ func (c *mirrorCoverage) mirrorAbove(key string) int {
 // mayLack reports whether the mirrors may have left out a relative key.
 func (c *mirrorCoverage) mayLack(key string) bool {
 	inGap := func(gap string) bool { return command.Scope{Prefix: gap}.Contains(c.Scope.Prefix + key) }
-	return slices.ContainsFunc(c.gaps, inGap) || c.narrower && c.mirrorAbove(key) < 0
+	return slices.ContainsFunc(c.gaps, inGap) || (c.narrower && c.mirrorAbove(key) < 0)
 }
 
 // isLaterThanMirrors reports whether the target has written an item after the end of the last released mirror between
@@ -104,7 +104,7 @@ func (c *mirrorCoverage) doubts(to *Info) func(pair) command.Reason {
 	toOwner := slices.ContainsFunc(c.origins()[1:], func(o Origin) bool { return MayBeSameCluster(o.Cluster, to.Cluster) && o.Overlaps(to.Scope) })
 	return func(p pair) command.Reason {
 		switch {
-		case p.from == nil && (c.mayLack(p.key()) || toOwner && c.mirrorAbove(p.key()) < 0):
+		case p.from == nil && (c.mayLack(p.key()) || (toOwner && c.mirrorAbove(p.key()) < 0)):
 			return command.ReasonWouldDeleteUncovered
 		case p.to != nil && toOwner && c.mirrorAbove(p.key()) >= 0:
 			return command.ReasonWouldRevertOwner

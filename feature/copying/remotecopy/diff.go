@@ -100,7 +100,7 @@ func (d *differ) merge(ctx context.Context, from, to *listing) error {
 		var pairs []pair
 		for from.ready() && to.ready() && len(from.items)+len(to.items) > 0 {
 			switch {
-			case len(to.items) == 0 || len(from.items) > 0 && from.items[0].Key < to.items[0].Key:
+			case len(to.items) == 0 || (len(from.items) > 0 && from.items[0].Key < to.items[0].Key):
 				pairs = append(pairs, pair{from: from.pop()})
 			case len(from.items) == 0 || to.items[0].Key < from.items[0].Key:
 				pairs = append(pairs, pair{to: to.pop()})

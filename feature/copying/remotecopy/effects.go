@@ -151,7 +151,7 @@ func (e *targetEffects) ofNames(ctx context.Context, from *Snapshot, planKeys Ke
 func (e *targetEffects) needsPreview() bool {
 	spec := &e.task.Spec
 	hidesSessions := e.file != nil || !spec.From.Local() || slices.ContainsFunc(e.from.Mirrors, func(m Owned) bool { return m.Copy.Ephemeral })
-	return spec.Overwrites() || spec.Mode == command.ModeMove || spec.Kind == command.JobSend && !spec.AllowPermanent && hidesSessions
+	return spec.Overwrites() || spec.Mode == command.ModeMove || (spec.Kind == command.JobSend && !spec.AllowPermanent && hidesSessions)
 }
 
 // ofPreview compares the source with the target.
@@ -226,7 +226,7 @@ func (e *targetEffects) ofResult(k command.KeyResult) {
 	if k.Outcome != command.OutcomeDifferent || k.To == nil {
 		return
 	}
-	stated := len(spec.Keys) > 0 && k.Is(command.ReasonWouldDeleteMoved) || e.clears && k.Is(command.ReasonWouldDropUndelivered)
+	stated := (len(spec.Keys) > 0 && k.Is(command.ReasonWouldDeleteMoved)) || (e.clears && k.Is(command.ReasonWouldDropUndelivered))
 	if found, ok := effectOfReason[k.Reason]; ok && !stated {
 		e.plan.Note(found.Kind, found.Summary, name)
 	}

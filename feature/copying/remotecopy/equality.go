@@ -36,7 +36,7 @@ func equalityOf(from, to *Info) equality {
 func equalityOfSend(from, to *Info) equality {
 	e := equalityOf(from, to)
 	e.sessions = true
-	e.keepLocks = to.TTLs || to.Index != 0 && !to.NoFlags // a current cluster, or Consul
+	e.keepLocks = to.TTLs || (to.Index != 0 && !to.NoFlags) // a current cluster, or Consul
 	e.listAll = !to.TTLs && to.Index == 0
 	return e
 }
@@ -79,7 +79,7 @@ func (e equality) onlyHeld(p pair) bool {
 // endsLock reports whether resolving the pair would delete a locked key or change when it expires. Either
 // would free the lock without a lock delay, while its holder still runs.
 func (e equality) endsLock(p pair) bool {
-	return e.keepLocks && p.to != nil && p.to.Locked && (p.from == nil || p.from.TTL != 0 && e.diff(p)&command.AttrTTL != 0)
+	return e.keepLocks && p.to != nil && p.to.Locked && (p.from == nil || (p.from.TTL != 0 && e.diff(p)&command.AttrTTL != 0))
 }
 
 // leavesOut reports whether a send must not create the key. A mirror does, because it also copies the delete.

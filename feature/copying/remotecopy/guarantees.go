@@ -54,7 +54,7 @@ func (c *call) lockInUse(ctx context.Context) (name *string, err error) {
 // operator's rights, and pauses all locks at the target.
 func (m *Mirror) checkFencing(ctx context.Context) error {
 	from, err := m.from.Info(ctx)
-	if err != nil || from.LockPause == 0 && !m.locked {
+	if err != nil || (from.LockPause == 0 && !m.locked) {
 		return err
 	}
 	to, err := m.to.Info(ctx)

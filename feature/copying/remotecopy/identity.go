@@ -11,7 +11,7 @@ const ConsulAt = "consul at "
 
 // MayBeSameCluster reports whether two values of Info.Cluster may identify one cluster.
 func MayBeSameCluster(a, b string) bool {
-	return a == b || strings.HasPrefix(a, ConsulAt) && strings.HasPrefix(b, ConsulAt)
+	return a == b || (strings.HasPrefix(a, ConsulAt) && strings.HasPrefix(b, ConsulAt))
 }
 
 // Identity identifies the keys of a store by cluster ID and full prefix. A job checks it because an

@@ -69,7 +69,7 @@ func NewLink(e command.Endpoint, n Network) (*Link, error) {
 	var hosts []string
 	for _, a := range e.Addresses {
 		u, err := url.Parse(a)
-		if err != nil || u.Hostname() == "" || a != "http://"+u.Host && a != "https://"+u.Host {
+		if err != nil || u.Hostname() == "" || (a != "http://"+u.Host && a != "https://"+u.Host) {
 			return nil, command.ErrInvalidJob.With("an address must be http://host:port or https://host:port, without a path, query or credentials")
 		}
 		hosts = append(hosts, netdial.HostPort(u))

@@ -229,7 +229,7 @@ func (m *Mirror) follow(ctx context.Context) error {
 			}
 			inspected = time.Now()
 		}
-		if m.needsResync || m.cursor.At.Revision == 0 || m.cursor.Incomplete && time.Since(m.compared) >= incompleteEvery {
+		if m.needsResync || m.cursor.At.Revision == 0 || (m.cursor.Incomplete && time.Since(m.compared) >= incompleteEvery) {
 			if err := m.resync(ctx); err != nil {
 				return err
 			}
@@ -268,7 +268,7 @@ func (m *Mirror) inspect(ctx context.Context) (err error) {
 	if m.fromInfo, err = m.from.Info(ctx); err != nil {
 		return err
 	}
-	if lacks := m.fromInfo.lacksMirroredKeys(); lacks && !m.cursor.Incomplete || lacked && !lacks {
+	if lacks := m.fromInfo.lacksMirroredKeys(); (lacks && !m.cursor.Incomplete) || (lacked && !lacks) {
 		m.needsResync = true // which sets Cursor.Incomplete
 	}
 	m.assumeLockPause()
@@ -347,7 +347,7 @@ func (m *Mirror) step(ctx context.Context) (quiet bool, err error) {
 	}
 	next := m.cursor
 	next.At = changes.Reached
-	if changes.Count > 0 || time.Since(m.written) >= idleCursorEvery && decodeCursor(m.stored).At.Before(next.At.Position) {
+	if changes.Count > 0 || (time.Since(m.written) >= idleCursorEvery && decodeCursor(m.stored).At.Before(next.At.Position)) {
 		return false, m.advance(ctx, changes.Items, next)
 	}
 	m.cursor = next

@@ -102,7 +102,7 @@ func (q *Query) list(t table) (p Page, err error) {
 	var read, carried uint64
 	add := func(it *Item) bool {
 		n := len(p.Items)
-		if p.More = n == pageKeys || n == q.Limit && n > 0 || read >= readBytes || carried >= pageBytes; p.More {
+		if p.More = n == pageKeys || (n == q.Limit && n > 0) || read >= readBytes || carried >= pageBytes; p.More {
 			return false
 		}
 		own := *it
@@ -156,7 +156,7 @@ func (q *Query) match(t table) (p Page, err error) {
 			if r.endsBefore(it.Key) {
 				return false
 			}
-			if surplus = h.full() || q.ListTTLs && it.TTL != 0; !surplus {
+			if surplus = h.full() || (q.ListTTLs && it.TTL != 0); !surplus {
 				h.add(it)
 			}
 			return !surplus

@@ -42,7 +42,7 @@ func (m *Mirror) checkNotRebuilt(ctx context.Context, from *Snapshot) error {
 	}
 	sign := "does not continue from the mirrored revision"
 	if !wentBack {
-		if empty, err := from.isEmpty(ctx); err != nil || !empty && lost < manyLost {
+		if empty, err := from.isEmpty(ctx); err != nil || (!empty && lost < manyLost) {
 			return err
 		}
 		sign = "was out of contact"
@@ -62,7 +62,7 @@ func (m *Mirror) checkNotEmptied(ctx context.Context, from *Snapshot) error {
 	var missing string
 	lost, _, err := m.countLost(ctx, from, func(key string) { missing = strings.Clone(key) })
 	routine := lost < manyLost && from.At.Revision > m.reached.Revision
-	if err != nil || lost == 0 || routine && (m.AllowEmpty || m.onlyEnding) {
+	if err != nil || lost == 0 || (routine && (m.AllowEmpty || m.onlyEnding)) {
 		return err
 	}
 	check := deletionCheck{source: from}

@@ -51,7 +51,7 @@ func TestMirror_KeepsTheNewerCopyIfSourceLostKeys(t *testing.T) {
 			}
 			for run := range 2 { // resuming the job does not change the outcome
 				note, err := runBriefly(t, rolledBack.under(""), target.under(""))
-				if errors.Is(err, command.ErrInvalidJob) != (c.want == newer) || run == 0 && c.want != newer && !strings.Contains(note, "--rev") {
+				if errors.Is(err, command.ErrInvalidJob) != (c.want == newer) || (run == 0 && c.want != newer && !strings.Contains(note, "--rev")) {
 					t.Errorf("%s: the mirror ended with %v and the note %q", c.name, err, note)
 				}
 				target.want(c.want)

@@ -198,7 +198,7 @@ func (c *call) setMirror(ctx context.Context, set command.MirrorSet) error {
 	if m.Forward && c.who != nil && (c.who.Root != "" || !c.who.May(acl.Write, acl.Operator, "")) {
 		return Forbidden(`token %s needs operator = "write" to set up a mirror that forwards clients' writes and tokens`, c.who.Accessor)
 	}
-	if b, _ := json.Marshal(m); len(b) > maxMirror || command.Validate(&set) != nil || m.Forward && m.Owner.Local() {
+	if b, _ := json.Marshal(m); len(b) > maxMirror || command.Validate(&set) != nil || (m.Forward && m.Owner.Local()) {
 		return command.ErrInvalidJob.With("a mirror needs an ID and an owner, and its definition must not exceed %d bytes, including CA certificates",
 			maxMirror)
 	}

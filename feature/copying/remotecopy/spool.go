@@ -111,7 +111,7 @@ func (s *Spool) add(it Item) error {
 	if !it.Deleted {
 		it.Size, s.ttls = uint64(len(it.Value)), s.ttls || it.TTL != 0
 		s.ephemeral = s.ephemeral || it.Ephemeral || it.MaybeEphemeral
-		s.lasting = s.lasting || !it.Ephemeral && !it.MaybeEphemeral
+		s.lasting = s.lasting || (!it.Ephemeral && !it.MaybeEphemeral)
 		n, err := s.out.Write(appendItem(s.out.AvailableBuffer(), &it, &Item{}))
 		if err != nil {
 			return err

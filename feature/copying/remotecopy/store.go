@@ -83,7 +83,7 @@ func (it *Item) expires() bool { return it.Locked || it.MaybeEphemeral || it.TTL
 // outlived reports whether the key may end in a way that a copy does not inherit, given the
 // attributes that the target lacks.
 func (it *Item) outlived(lacking command.Attributes) bool {
-	return it.Locked || it.TTL != 0 && lacking&command.AttrTTL != 0
+	return it.Locked || (it.TTL != 0 && lacking&command.AttrTTL != 0)
 }
 
 func (it *Item) loaded() bool { return uint64(len(it.Value)) == it.Size }

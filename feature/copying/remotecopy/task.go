@@ -248,7 +248,7 @@ func (t *Task) eachChanged(ctx context.Context, from *Snapshot, fn func([]Item) 
 		if err := from.lookUp(ctx, slices.Sorted(maps.Keys(last)), false, func(items []Item) error {
 			return fn(slices.DeleteFunc(items, func(it Item) bool {
 				change := last[it.Key]
-				return change == nil || change.Deleted != it.Deleted || !it.Deleted && change.Revision != it.Revision
+				return change == nil || change.Deleted != it.Deleted || (!it.Deleted && change.Revision != it.Revision)
 			}))
 		}); err != nil || !changes.More {
 			return err

@@ -110,7 +110,7 @@ func (t *Task) previewMoved(ctx context.Context, items []Item, targets []*differ
 		}
 		items = nil
 		for _, p := range slices.DeleteFunc(pairs, d.skips) {
-			if p.from == nil || p.to == nil && invalid[p.key()] != "" {
+			if p.from == nil || (p.to == nil && invalid[p.key()] != "") {
 				continue
 			}
 			copied := p.from.hashed().Without(d.lacking)

@@ -94,7 +94,7 @@ func VariableName(text string) string {
 		text = "_" + text
 	}
 	return strings.Map(func(r rune) rune {
-		if 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' {
+		if ('a' <= r && r <= 'z') || ('A' <= r && r <= 'Z') || ('0' <= r && r <= '9') {
 			return r
 		}
 		return '_'
@@ -130,7 +130,7 @@ func (w *flatWriter) write(n *node, path string) error {
 			return problem.New("rename the key", "the key %q stands for an empty name, which a variable cannot have", m.key)
 		case taken:
 			return VariableCollision(other, m.key, name)
-		case !utf8.ValidString(m.text) || env && strings.Contains(m.text, "\x00"):
+		case !utf8.ValidString(m.text) || (env && strings.Contains(m.text, "\x00")):
 			return problem.New("use --format yaml, or holdfast kv pull", "the value of %q is binary, which a .%s file cannot hold", m.key, w.format)
 		case env:
 			w.keys[name] = m.key

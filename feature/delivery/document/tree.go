@@ -102,7 +102,7 @@ type flattener struct {
 }
 
 func (f *flattener) addContainer(prefix string, c member, isRoot bool) error {
-	if c.kind == kindList || c.plainName || len(c.members) == 0 && !isRoot {
+	if c.kind == kindList || c.plainName || (len(c.members) == 0 && !isRoot) {
 		if err := f.addKey(prefix, c); err != nil {
 			return err
 		}

@@ -66,7 +66,7 @@ func countYAMLEntries(source string) (entries int) {
 				depth++
 			case depth > 0 && (c == ']' || c == '}'):
 				depth--
-			case depth > 0 && c == ',', depth == 0 && spaceFollows && (c == ':' || c == '-' && atValue):
+			case depth > 0 && c == ',', depth == 0 && spaceFollows && (c == ':' || (c == '-' && atValue)):
 				entries, atValue = entries+1, true
 			default:
 				atValue = depth > 0 && c == ':' && (spaceFollows || atValue)

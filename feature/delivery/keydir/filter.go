@@ -43,7 +43,7 @@ func (f Filter) Skips(name string) bool {
 			ok, _ := path.Match(pattern, subject) // the caller has validated the patterns
 			return ok
 		}
-		if !f.Hidden && strings.HasPrefix(segment, ".") || slices.ContainsFunc(neverTransferred, matches) || slices.ContainsFunc(f.Exclude, matches) {
+		if (!f.Hidden && strings.HasPrefix(segment, ".")) || slices.ContainsFunc(neverTransferred, matches) || slices.ContainsFunc(f.Exclude, matches) {
 			return true
 		}
 	}

@@ -46,7 +46,7 @@ func (w *Writer) rememberPermissions(root *os.Root, name string) {
 	_, known := w.known[name]
 	if info.IsDir() {
 		entry += "/"
-	} else if !info.Mode().IsRegular() || !known && (w.Pulled == nil || !w.Pulled(name)) {
+	} else if !info.Mode().IsRegular() || (!known && (w.Pulled == nil || !w.Pulled(name))) {
 		return
 	}
 	delete(w.Former, entry)

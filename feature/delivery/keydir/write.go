@@ -419,7 +419,7 @@ func (p *pass) update(name string, value []byte) error {
 }
 
 func (p *pass) isCurrent(name string, info fs.FileInfo, value []byte) bool {
-	if !info.Mode().IsRegular() || info.Size() != int64(len(value)) || p.Mode != 0 && info.Mode().Perm() != p.Mode {
+	if !info.Mode().IsRegular() || info.Size() != int64(len(value)) || (p.Mode != 0 && info.Mode().Perm() != p.Mode) {
 		return false
 	}
 	current, err := p.root.ReadFile(name)

@@ -97,7 +97,7 @@ func ParsePairs(r io.Reader) iter.Seq2[client.Pair, error] {
 				return
 			}
 			// The next export of a concatenation begins at a record with an origin.
-			truncated = truncated || bytes.Contains(raw, []byte(`"origin"`)) && marksOf(raw).Origin != nil && marksOf(last).More
+			truncated = truncated || (bytes.Contains(raw, []byte(`"origin"`)) && marksOf(raw).Origin != nil && marksOf(last).More)
 			last = raw
 			p, reason := parsePair(raw)
 			if reason != "" {
@@ -144,7 +144,7 @@ func parsePair(raw []byte) (client.Pair, string) {
 	}
 	err := json.Unmarshal(raw, &v)
 	locked := v.Session != nil && v.Session != ""
-	p := client.Pair{Flags: v.Flags, Value: v.Value.bytes, TTL: v.TTL, Ephemeral: v.Ephemeral, MaybeEphemeral: v.Maybe || locked && !v.Ephemeral}
+	p := client.Pair{Flags: v.Flags, Value: v.Value.bytes, TTL: v.TTL, Ephemeral: v.Ephemeral, MaybeEphemeral: v.Maybe || (locked && !v.Ephemeral)}
 	if v.Key != nil {
 		p.Key = *v.Key
 	}

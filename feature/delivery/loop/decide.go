@@ -128,7 +128,7 @@ func (s *State[T]) decide(p Policy, e Event[T], now time.Time) Action {
 func (s *State[T]) started(p Policy, e Event[T]) Action {
 	s.run = run[T]{stepBefore: Reloading}
 	switch undone := s.Rejected.Evidence != notUndone; {
-	case s.Step == Restoring || undone && e.Emptied:
+	case s.Step == Restoring || (undone && e.Emptied):
 		return Restore
 	case e.Emptied:
 		s.Step = Settled // The contents are reloaded when they are back.
@@ -147,12 +147,12 @@ func (s *State[T]) offered(p Policy, e Event[T], now time.Time) Action {
 		s.Refused, s.run.refusal = setback{}, nil
 	}
 	switch failed, due := s.Retry(p, v.ID, now); {
-	case e.Err != nil || s.Step == Restoring || failed && (!due || !e.Retry):
+	case e.Err != nil || s.Step == Restoring || (failed && (!due || !e.Retry)):
 		return s.idle(p, e, now)
 	case !e.Changes && v.ID == s.Current.ID:
 		return Write // This only renews the target's notes.
 	case !p.Monitors || p.Supervises || !e.Changes || !e.Revertible:
-	case s.run.health == unknown || s.run.health == well && v.Digest != s.Previous: // A rollback does not wait.
+	case s.run.health == unknown || (s.run.health == well && v.Digest != s.Previous): // A rollback does not wait.
 		return Sample
 	}
 	return Check
@@ -171,7 +171,7 @@ func (s *State[T]) written(p Policy, e Event[T], now time.Time) Action {
 		s.refuse(e.Err, now)
 		return s.idle(p, e, now)
 	}
-	if v := s.run.offer.Version; !e.Changes || v.Digest == s.Current.Digest && len(s.Earlier) > 0 { // A repair does not end a probation.
+	if v := s.run.offer.Version; !e.Changes || (v.Digest == s.Current.Digest && len(s.Earlier) > 0) { // A repair does not end a probation.
 		s.keep(v)
 	} else {
 		s.begin(v, e.Revertible, now)
@@ -239,7 +239,7 @@ func (s *State[T]) conclude(p Policy, e Event[T], now time.Time) Action {
 		return Reload
 	case len(s.Earlier) > 0:
 		// A command that could not see the program's health before has only the restored version to compare with.
-		s.run.suspected = before == unknown && (!p.Monitors || e.Kind == Exited && !s.Current.WasHealthy) || !p.Watches && booting
+		s.run.suspected = (before == unknown && (!p.Monitors || (e.Kind == Exited && !s.Current.WasHealthy))) || (!p.Watches && booting)
 		return s.revert(now)
 	case e.Kind == Exited && r.Evidence == outage: // No version works, so the next command starts with the newest.
 		*r = setback{}
@@ -261,9 +261,9 @@ func (s *State[T]) revert(now time.Time) Action {
 // idle looks after the current version while there is no other to try.
 func (s *State[T]) idle(p Policy, e Event[T], now time.Time) Action {
 	switch {
-	case s.Step == Restoring || e.Emptied && (e.Kind == Offered || e.Kind == Checked):
+	case s.Step == Restoring || (e.Emptied && (e.Kind == Offered || e.Kind == Checked)):
 		return Restore
-	case e.Emptied || s.Current.ID == "" && s.Step == Settled:
+	case e.Emptied || (s.Current.ID == "" && s.Step == Settled):
 	case s.run.unhealthy != nil && reloadPauses.over(s.Down.Probes, s.Down.At, now):
 		s.Down.At, s.Down.Probes = now, s.Down.Probes+1
 		if p.Reloads {

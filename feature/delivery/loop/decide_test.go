@@ -48,7 +48,7 @@ func (s *site) handle(e Event[int]) {
 		s.State, a = s.Next(watch, e, s.now)
 		s.counts[a]++
 		r := s.Report(watch)
-		s.blamed = s.blamed || r.Failure != nil && !r.Excused
+		s.blamed = s.blamed || (r.Failure != nil && !r.Excused)
 	}
 }
 

@@ -141,7 +141,7 @@ func (d *Driver[T]) report() error {
 
 // monitor turns verdicts into events in the background of a watch, unless that is happening already.
 func (d *Driver[T]) monitor(ctx context.Context) {
-	if !d.Policy.Watches || !d.Policy.Monitors || d.stopMonitor != nil || d.Policy.Supervises && !d.State.run.loaded {
+	if !d.Policy.Watches || !d.Policy.Monitors || d.stopMonitor != nil || (d.Policy.Supervises && !d.State.run.loaded) {
 		return
 	}
 	current, stop := context.WithCancel(ctx)

@@ -36,7 +36,7 @@ type Version[T any] struct {
 
 // shouldWork reports whether a program that fails with v has a fault of its own. It need not if v has no keys,
 // or was a bad first release.
-func (v Version[T]) shouldWork() bool { return v.WasHealthy || !v.RolledBack && !v.Empty }
+func (v Version[T]) shouldWork() bool { return v.WasHealthy || (!v.RolledBack && !v.Empty) }
 
 // Step is the work that is outstanding, which the next command takes up after a kill.
 type Step int

@@ -54,7 +54,7 @@ const maxOmitted = 200
 
 // Omits reports whether the source is known to lack the key whose name follows Prefix.
 func (o Record) Omits(name string) bool {
-	return o.Directory && o.Filter.Skips(name) || slices.Contains(o.Omitted, crc32.ChecksumIEEE([]byte(name)))
+	return (o.Directory && o.Filter.Skips(name)) || slices.Contains(o.Omitted, crc32.ChecksumIEEE([]byte(name)))
 }
 
 // Omit records that the source lacks the key whose name follows Prefix.

@@ -100,7 +100,7 @@ func (p *Plan) sourceOf(ctx context.Context, o *part, all *command.Plan) *comman
 	for _, c := range o.changes {
 		switch name := o.nameOf(c.Key); {
 		case !o.returns() || o.Revision == 0: // Joined documents have no single revision.
-			source.Partial = source.Partial || p.prune && c.Action == keysync.Delete && o.Omits(name)
+			source.Partial = source.Partial || (p.prune && c.Action == keysync.Delete && o.Omits(name))
 		case c.Action == keysync.Create:
 			note := origin.KeyNoteAt(filepath.Join(o.path, name))
 			switch last, _ := past(o.Revision, c.Key); {
@@ -154,7 +154,7 @@ func (p *Plan) addRenamedValues(ctx context.Context, o *part, all *command.Plan)
 		if !p.source.IsDocument() {
 			from = origin.OfValue(filepath.Join(o.path, name), c.New.Value)
 		}
-		renamed := variables[name] != "" || !p.source.IsDocument() && from.Mode.Enforces() && (from.Cluster != o.Cluster || from.Prefix != o.Prefix+name)
+		renamed := variables[name] != "" || (!p.source.IsDocument() && from.Mode.Enforces() && (from.Cluster != o.Cluster || from.Prefix != o.Prefix+name))
 		if !renamed || c.Action == keysync.Delete {
 			continue
 		}

@@ -41,7 +41,7 @@ func Directory(dir, prefix string, filter keydir.Filter) (Source, error) {
 func (s *Source) ReadOrigin(file *os.File, raw, text []byte) {
 	s.file, s.origins, s.digest = file, origin.OfDocument(origin.PathOf(file), text), origin.ContentDigest(raw)
 	s.partial = bytes.HasPrefix(text, []byte(origin.PartialComment)) || bytes.Contains(text, []byte("\n"+origin.PartialComment)) ||
-		(s.Format == document.YAML || s.Format == document.Properties) && origin.LacksEndComment(text)
+		((s.Format == document.YAML || s.Format == document.Properties) && origin.LacksEndComment(text))
 }
 
 // IsDocument reports whether the source is a document. Its values can delete the keys of old ones, as a shorter list does.

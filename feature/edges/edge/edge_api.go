@@ -125,7 +125,7 @@ func (e *Edge) call(ctx context.Context, method uint8, req []byte) (response []b
 // wasNotSent reports whether the error of a call proves that it had no effect, and that another
 // upstream may succeed.
 func wasNotSent(err error) bool {
-	return !isRefusal(err) && !errors.Is(err, command.ErrOutcomeUnknown) || errors.Is(err, command.ErrStopping)
+	return (!isRefusal(err) && !errors.Is(err, command.ErrOutcomeUnknown)) || errors.Is(err, command.ErrStopping)
 }
 
 // ask sends a query to a member.

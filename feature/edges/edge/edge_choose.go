@@ -349,7 +349,7 @@ func (f *finder) connect(ctx context.Context, address string, accepted *atomic.I
 func isRefusal(err error) bool {
 	_, coded := errors.AsType[*command.Error](err)
 	_, unconfirmed := errors.AsType[*command.UnconfirmedError](err)
-	return unconfirmed || coded && !errors.Is(err, command.ErrOutcomeUnknown)
+	return unconfirmed || (coded && !errors.Is(err, command.ErrOutcomeUnknown))
 }
 
 // avoid makes the node at an address the last choice for a while, after it has failed with err.

@@ -33,7 +33,7 @@ func (e *Edge) checkReplica(ctx context.Context) {
 // or the tokens that it needs to authorize Resume.
 func (e *Edge) endUselessPause() {
 	state := e.cfg.Replica.State()
-	if !e.Paused() || !e.cfg.Replica.LastFresh().IsZero() && !state.HasLostEntries() {
+	if !e.Paused() || (!e.cfg.Replica.LastFresh().IsZero() && !state.HasLostEntries()) {
 		return
 	}
 	e.log.Warn("resuming replication, because this edge has lost its replica or its tokens while it was paused")

@@ -488,7 +488,7 @@ func (f *follower) persist(ctx context.Context, write func() error) error {
 		if err := f.refreshCatalog(ctx, pause-backoff.Min); err != nil {
 			return err
 		}
-		if !slices.Equal(wanted, f.cfg.Replica.State().Wanted()) || placed && f.overtaken {
+		if !slices.Equal(wanted, f.cfg.Replica.State().Wanted()) || (placed && f.overtaken) {
 			f.dropUnfinished()
 			return errRestart
 		}

@@ -38,14 +38,14 @@ func (f *finder) improve(ctx context.Context, u *uplink) *uplink {
 		}
 		// A good voter is only a substitute for the nodes that the operator has chosen.
 		substitute := rank == rankGood && !u.link.PeerIsEdge && !f.isListed(u.address)
-		if rank == rankGood && !substitute || r.Fresh != wasFresh {
+		if (rank == rankGood && !substitute) || r.Fresh != wasFresh {
 			redial.Reset()
 			nextDial, wasFresh = time.Now().Add(jitter(redial.Next())), r.Fresh
 		}
 		if time.Now().After(nextDial) {
 			others := slices.DeleteFunc(f.candidates(), func(a string) bool {
 				// While the home site has a leader, dialing a learner would only load the links of both sites.
-				return a == u.address || !f.isListed(a) && (substitute || r.Fresh && !f.mayVote(a))
+				return a == u.address || (!f.isListed(a) && (substitute || (r.Fresh && !f.mayVote(a))))
 			})
 			better, _ := f.dialMembers(ctx, others)
 			if better != nil && rankOfWelcome(&better.welcome) >= min(rank+1, rankGood) {

@@ -99,7 +99,7 @@ func (f *follower) synchronize(ctx context.Context, p *protocol.Plan) error {
 		s.base = target.Revision
 	}
 	s.advancesReplica = !p.Lost && target.Revision == old.Head.Revision && target.Lineage != command.Lineage{}
-	s.shared = !lost && (s.advancesReplica || target.Revision == old.Head.Revision && f.knowsOutages())
+	s.shared = !lost && (s.advancesReplica || (target.Revision == old.Head.Revision && f.knowsOutages()))
 	if s.shared && !rewrites && replica.Corruptions() != nil && replica.LacksRoomForSync() && f.patch(ctx, target) {
 		return errRestart
 	}
@@ -190,11 +190,11 @@ func (s *syncer) run(ctx context.Context, begin func() (*edgedb.Sync, error), ke
 	if err := s.persist(ctx, func() error { return s.setAside(old.Head, keys) }); err != nil {
 		return err
 	}
-	mayBeLost := s.lost || !s.shared && (old.Head.Revision == 0 || !s.knowsOutages())
+	mayBeLost := s.lost || (!s.shared && (old.Head.Revision == 0 || !s.knowsOutages()))
 	if s.cfg.KeepReplica != nil && mayBeLost && s.cfg.Replica.Corruptions() != nil {
 		s.cfg.KeepReplica() // the unreadable part may have changes that the cluster lacks
 	}
-	if s.rewrites || s.lost && s.head.Oldest <= old.Head.Revision+1 {
+	if s.rewrites || (s.lost && s.head.Oldest <= old.Head.Revision+1) {
 		s.rewritten.Store(old.Generation + 1)
 	}
 	commit := func() error { return s.work.Commit(s.head, keys, s.unfilled...) }
@@ -219,8 +219,8 @@ func (s *syncer) run(ctx context.Context, begin func() (*edgedb.Sync, error), ke
 // An upstream may not recognize a lost history once it has compacted the edge's revision, so every
 // synchronization that leaves the replica's revision behind looks for one.
 func (s *syncer) setAside(old edgedb.Head, keys command.Subset) error {
-	explained := s.advancesReplica || s.doubt.Load() || s.shared && s.cfg.Replica.Corruptions() != nil || s.head.Restored > old.Revision
-	if s.cfg.SetAside == nil || old.Revision == 0 || explained && !s.lost {
+	explained := s.advancesReplica || s.doubt.Load() || (s.shared && s.cfg.Replica.Corruptions() != nil) || s.head.Restored > old.Revision
+	if s.cfg.SetAside == nil || old.Revision == 0 || (explained && !s.lost) {
 		return nil
 	}
 	return s.work.FindLoss(s.head, keys, s.lostAfter, func(l *edgedb.Loss) error {

@@ -28,7 +28,7 @@ func (e *Edge) compare(ctx context.Context, u *uplink, at edgedb.Head, prefixes 
 	}
 	for i, sel := range ranges {
 		mine, err := protocol.HashRange(ctx, protocol.NewHasher(u.interleaves()), e.scanReplica, sel)
-		if errors.Is(err, command.ErrCorrupt) || err == nil && mine != theirs[i] {
+		if errors.Is(err, command.ErrCorrupt) || (err == nil && mine != theirs[i]) {
 			return false, seen, nil
 		} else if err != nil {
 			return false, seen, err
@@ -58,7 +58,7 @@ func (e *Edge) verifyPeriodically(ctx context.Context, u *uplink) {
 	}
 	for retry.Sleep(ctx, max(time.Until(e.status.lastCompared().Add(period/2+jitter(period)/2)), min(period, protocol.RemoteWait))) {
 		state, unfilled := e.cfg.Replica.State(), e.cfg.Replica.HistoryFrom() > 0
-		if !u.placed.Load() || unfilled && !u.interleaves() {
+		if !u.placed.Load() || (unfilled && !u.interleaves()) {
 			continue
 		}
 		at := state.Head

@@ -18,7 +18,7 @@ import (
 // It returns an error if the report must be repeated.
 func (f *follower) reportLocks(ctx context.Context, p protocol.Plan, head edgedb.Head) error {
 	common, head := p.LostAfter, head.WithCatalogOf(edgedb.Head{})
-	if !p.Lost && common == 0 || head == f.witnessed {
+	if (!p.Lost && common == 0) || head == f.witnessed {
 		return nil
 	}
 	open := func() (command.View, error) {
@@ -128,7 +128,7 @@ func replacedRecords(old, next *edgedb.Catalog) (reports []command.WitnessedReco
 	diff := next.DiffFrom(old)
 	names := diff.Delete
 	for _, e := range diff.Put {
-		if _, had := old.Get(e.Name); had || !protocol.IsPartial(old) && !old.MayHaveLost(e.Name) {
+		if _, had := old.Get(e.Name); had || (!protocol.IsPartial(old) && !old.MayHaveLost(e.Name)) {
 			names = append(names, e.Name)
 		} else if len(reports) == 0 && old.MayHaveLost(e.Name) && command.IsSecurityRecord(strings.TrimPrefix(e.Name, edgedb.EntryOfSetting)) {
 			reports = append(reports, command.WitnessedRecords{Incomplete: true})

@@ -308,7 +308,7 @@ func TestPropose_RepeatsOnlyIdempotentWritesAfterALostResponse(t *testing.T) {
 					w.Net.SetGrey(map[simnet.Direction]simnet.Grey{{From: n1.Name, To: shop[0].Name}: {OldConnsDead: true}})
 					// The request is sent only once, because the Go client would hide a failure by repeating it.
 					status, body := at.Request("PUT", "/v1/kv/key?cas=0", "value", "Idempotency-Key", key)
-					if key != "" && (status != 200 || strings.TrimSpace(body) != "true") || key == "" && !strings.Contains(body, command.ErrOutcomeUnknown.Message) {
+					if (key != "" && (status != 200 || strings.TrimSpace(body) != "true")) || (key == "" && !strings.Contains(body, command.ErrOutcomeUnknown.Message)) {
 						w.Errorf("the response is %d %s", status, body)
 					}
 					if history, _, err := n1.KV().History(w.Ctx, "key", client.Span{}); err != nil || len(history) != 1 {

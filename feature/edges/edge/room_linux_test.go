@@ -198,7 +198,7 @@ func TestEdge_FollowsWithoutRoomToEraseWithdrawnKeys(t *testing.T) {
 				w.AwaitValue(time.Minute, "secret/key", "changed", e)
 			}
 			w.Within(time.Minute, "the report ends", func() bool { return n1.Reports()[e.Name].Problem == "" })
-			if b, err := os.ReadFile(filepath.Join(e.Config.DataDir, "replica.db")); err != nil || !undo && strings.Contains(string(b), "to be withdrawn") {
+			if b, err := os.ReadFile(filepath.Join(e.Config.DataDir, "replica.db")); err != nil || (!undo && strings.Contains(string(b), "to be withdrawn")) {
 				w.Errorf("the withdrawn key has not been erased: %v", err)
 			}
 		})

@@ -235,7 +235,7 @@ func TestFetch_AppliesAHugeRevisionAtomically(t *testing.T) {
 			all = true
 			for _, h := range shop {
 				n, _, err := h.KV().Count(w.Ctx, "huge/", client.Stale())
-				if err != nil || n != 0 && n != 100 {
+				if err != nil || (n != 0 && n != 100) {
 					w.Fatalf("%s has %d keys of the transaction: %v", h, n, err)
 				}
 				all = all && n == 100
@@ -385,7 +385,7 @@ func TestSubset_LabelsWithdrawKeysOnlyWithConsent(t *testing.T) {
 		w.StartEdge("shop-1")
 		for _, allow := range []bool{false, true} {
 			site, _, err := n1.KV().LabelSite(w.Ctx, "shop-1", command.LabelChange{Set: command.Labels{"ring": "canary"}, AllowNarrower: allow})
-			if (err == nil) != allow || allow && site.WithdrawnKeys != 1 {
+			if (err == nil) != allow || (allow && site.WithdrawnKeys != 1) {
 				w.Errorf("with AllowNarrower %t, got %+v, %v", allow, site, err)
 			}
 		}

@@ -115,7 +115,7 @@ func TestSubset_HeldKeysAndRevocationsFlowWhileAPrefixIsAdded(t *testing.T) {
 			if _, err := historyOf(shop[1], "config/"); err != nil {
 				w.Errorf("the history of a held prefix, while the site fetches %s: %v", phase, err)
 			}
-			if s := shop[0].Status(); s.Staleness > 3000 || len(s.Edge.Fetching) == 0 && s.HistoryFrom == 0 {
+			if s := shop[0].Status(); s.Staleness > 3000 || (len(s.Edge.Fetching) == 0 && s.HistoryFrom == 0) {
 				w.Fatalf("while the site should fetch %s, the relay has the status %+v", phase, s)
 			}
 			w.AwaitEqual(agenttest.SettleTime, "menu/", n1, shop...)

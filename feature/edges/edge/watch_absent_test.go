@@ -26,7 +26,7 @@ func TestBlockingQuery_OfNothingSleepsUnlessThatMayHaveChanged(t *testing.T) {
 				for _, kind := range []string{"raw", "recurse", "keys", "count"} {
 					began := time.Now()
 					status, _ := h.Request("GET", fmt.Sprintf("/v1/kv/%s?%s&index=%d&wait=5s", key, kind, index), "", "", "")
-					if took := time.Since(began); (took >= 5*time.Second) != sleeps || status != 404 && status != 200 {
+					if took := time.Since(began); (took >= 5*time.Second) != sleeps || (status != 404 && status != 200) {
 						w.Errorf("%s, with %s at %s: status %d after %v", what, kind, h, status, took)
 					}
 				}

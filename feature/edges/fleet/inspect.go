@@ -103,7 +103,7 @@ func errNotConnected(name string, report command.EdgeReport, silent []string) er
 
 // answerInspect serves MethodInspectEdge.
 func (er *Registry) answerInspect(ctx context.Context, from command.Hello, q memberInquiry) (edgeinfo.EdgeInspection, error) {
-	if q.isForMember() && (q.SetAside.Delete || q.SetAside.Settle && from.MayOnlyLearn) {
+	if q.isForMember() && (q.SetAside.Delete || (q.SetAside.Settle && from.MayOnlyLearn)) {
 		return edgeinfo.EdgeInspection{}, command.ErrForbidden.With("%s may only read the files of %s; send the request to a voter", from.Name, q.Name)
 	}
 	return er.inquireAt(ctx, q.Member, q)

@@ -194,7 +194,7 @@ func (es *Survey) otherFeeders() ([]command.Member, error) {
 func (es *Survey) ask(id string, method uint8, sites string, timeout time.Duration) (reports Reports, ok bool) {
 	var giveUp <-chan time.Time
 	// Only the leader is always connected to all members that are reachable.
-	if _, silent := es.silent.Load(id); silent || es.host.Cluster.IsLeader() && !es.host.Transport.Link(id).Connected {
+	if _, silent := es.silent.Load(id); silent || (es.host.Cluster.IsLeader() && !es.host.Transport.Link(id).Connected) {
 		giveUp = time.After(silentMemberTimeout + 2*es.host.Transport.RoundTrip(id))
 	}
 	response := make(chan Reports, 1)

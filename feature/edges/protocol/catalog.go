@@ -38,7 +38,7 @@ func decodeGap(f *bytesutil.Fields) CatalogGap {
 // without one of its policies, for example, a token may have more rights.
 func standsAlone(name string) bool {
 	setting, isSetting := strings.CutPrefix(name, edgedb.EntryOfSetting)
-	return isSetting && command.IsSettingOfOneToken(setting) || strings.HasPrefix(name, edgedb.EntryOfSession)
+	return (isSetting && command.IsSettingOfOneToken(setting)) || strings.HasPrefix(name, edgedb.EntryOfSession)
 }
 
 // MayWait reports whether an edge can get a new entry after the other changes of its catalog. That
@@ -124,7 +124,7 @@ func decodeProbe(f *bytesutil.Fields) Probe {
 	} else {
 		p.Digest = decodeDigest(f)
 	}
-	if len(p.Entries) > MaxListed || p.To != "" && p.To <= p.From {
+	if len(p.Entries) > MaxListed || (p.To != "" && p.To <= p.From) {
 		f.Fail("a valid probe")
 	}
 	return p

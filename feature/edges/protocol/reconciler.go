@@ -83,7 +83,7 @@ func (r *Reconciler) Receive(req CatalogRequest, page CatalogPage) error {
 			continue
 		}
 		if found.Rest != "" {
-			if found.Rest < p.From || p.To != "" && found.Rest >= p.To {
+			if found.Rest < p.From || (p.To != "" && found.Rest >= p.To) {
 				return fmt.Errorf("it has continued the range from %q to %q at %q", p.From, p.To, found.Rest)
 			}
 			differing, compared.To = append(differing, edgedb.NameRange{From: found.Rest, To: p.To}), found.Rest

@@ -194,7 +194,7 @@ func planSitePolicy(meter *gainMeter, name string, change *command.SitePolicyCha
 	}
 	for _, lifted := range rules.liftedBy(rules.after(name, change, plan.Policy)) {
 		meter.noteWider(lifted)
-		plan.NeedsForce = plan.NeedsForce || !change.NamesWrites() && (!change.NamesKeys() || change.Replace)
+		plan.NeedsForce = plan.NeedsForce || (!change.NamesWrites() && (!change.NamesKeys() || change.Replace))
 		if i := slices.IndexFunc(plan.Wider, func(w command.WiderSite) bool { return w.Site == lifted.Site }); i >= 0 {
 			plan.Wider[i].Description += "; " + lifted.Description
 		} else {
@@ -204,7 +204,7 @@ func planSitePolicy(meter *gainMeter, name string, change *command.SitePolicyCha
 	overlaps, exposed := newOverlaps(plan.Policy, bases, after, sites)
 	plan.Wider = append(plan.Wider, overlaps...)
 	meter.noteWider(overlaps...)
-	plan.NeedsForce = plan.NeedsForce || exposed || meter.undoesNarrowing || strict && len(plan.Wider) > 0
+	plan.NeedsForce = plan.NeedsForce || exposed || meter.undoesNarrowing || (strict && len(plan.Wider) > 0)
 	plan.Overridden = change.Overridden(before, sites)
 	plan.Narrower, err = meter.planLosses(sites, before, after)
 	return plan, err
@@ -261,7 +261,7 @@ func checkMembersKeepAllKeys(v command.View, name string, before, after command.
 	members, err := v.Members()
 	for _, m := range members {
 		was, is := before.Select(m.Site, labels[m.Site]), after.Select(m.Site, labels[m.Site])
-		if m.Site == v.Cluster().HomeSite || is == nil || len(is.Prefixes) == 0 || is.Site != name && was != nil && was.Site == is.Site {
+		if m.Site == v.Cluster().HomeSite || is == nil || len(is.Prefixes) == 0 || (is.Site != name && was != nil && was.Site == is.Site) {
 			continue
 		}
 		return errSubsetOfMember("Invalid site policy", is, &m)

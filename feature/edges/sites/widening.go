@@ -143,7 +143,7 @@ func spansSites(p *command.SitePolicy, site string, others command.SitePolicies)
 		writable = keyrecord.NewSubset(slices.Clone(p.WritePrefixes)...)
 	}
 	return slices.ContainsFunc(others, func(o command.SitePolicy) bool {
-		return spans(held, o.Prefixes) || !p.ReadOnly && spans(writable, slices.Concat(o.Prefixes, o.WritePrefixes))
+		return spans(held, o.Prefixes) || (!p.ReadOnly && spans(writable, slices.Concat(o.Prefixes, o.WritePrefixes)))
 	})
 }
 

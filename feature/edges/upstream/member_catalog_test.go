@@ -213,7 +213,7 @@ func (f *fakeState) wantedBy(site string) map[string]string {
 		if isEdge && of.Site == site {
 			edges[edge] = true
 		}
-		if (isEdge || strings.HasPrefix(name, command.SettingsOfJoinTokens)) && of.Site == site || strings.HasPrefix(name, command.SettingsOfLockouts) {
+		if ((isEdge || strings.HasPrefix(name, command.SettingsOfJoinTokens)) && of.Site == site) || strings.HasPrefix(name, command.SettingsOfLockouts) {
 			add(name)
 		}
 	}

@@ -122,7 +122,7 @@ func (x *index) noteKey(key string, revision uint64) {
 			return
 		}
 		l := x.prefixes[key[:n]]
-		if l == nil || len(l.revisions) > 0 && l.revisions[len(l.revisions)-1] == revision {
+		if l == nil || (len(l.revisions) > 0 && l.revisions[len(l.revisions)-1] == revision) {
 			continue
 		}
 		if keep := min(revisionsPerSite*len(l.sites), maxRevisions); len(l.revisions) >= 2*keep {
@@ -200,7 +200,7 @@ func firstAfter(lists [][]uint64, after uint64) (first uint64) {
 func (x *index) applied(name string, p Progress) (revision uint64, level bool) {
 	s := x.sites[name]
 	switch {
-	case s == nil || p.Revision == 0 || p.Generation != 0 && p.Generation != x.generation:
+	case s == nil || p.Revision == 0 || (p.Generation != 0 && p.Generation != x.generation):
 		return 0, false
 	case !slices.Equal(p.subset.Intersect(s.subset), s.subset):
 		return 0, false // it lacks the keys of a new prefix, however old they are

@@ -193,7 +193,7 @@ func (ss *session) greet(ctx context.Context, req []byte) (w protocol.Welcome, e
 	ss.mu.Lock()
 	admitted := ss.admitted
 	ss.mu.Unlock()
-	if r.Site != ss.peer.Site || !own && !admitted {
+	if r.Site != ss.peer.Site || (!own && !admitted) {
 		return w, command.ErrWrongCertificate.With("%s at site %s cannot register %s at site %s", ss.peer.Name, ss.peer.Site, r.Name, r.Site)
 	}
 	if err := ss.admitInTurn(ctx, r); err != nil {

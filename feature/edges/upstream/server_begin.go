@@ -49,7 +49,7 @@ func (ss *session) begin(ctx context.Context, req []byte) ([]byte, error) {
 	if err == nil {
 		result, err = ss.restrict(ctx, &p, result)
 	}
-	if errors.Is(err, command.ErrNotReady) || err == nil && result.Later {
+	if errors.Is(err, command.ErrNotReady) || (err == nil && result.Later) {
 		// The edge waits for this relay and asks again, so it must not appear to be unreachable.
 		ss.feed.acked, ss.feed.offered = (Progress{}), (Progress{})
 		if !ss.waiting {
@@ -116,7 +116,7 @@ func (ss *session) plan(ctx context.Context, p *protocol.FollowStart, confirmed 
 	case p.Synced && ss.inGeneration(o) && p.Head.Revision == f.head.Revision && ss.canFollow(o, p):
 	default:
 		// If this node's state was replaced, what it has sent before may have been wrong.
-		p.Doubt = p.Doubt || f.subset != nil && !ss.inGeneration(o)
+		p.Doubt = p.Doubt || (f.subset != nil && !ss.inGeneration(o))
 		if result, err = planFor(p, o, confirmed, ss.canFollow(o, p)); err != nil {
 			return result, err
 		}
@@ -158,7 +158,7 @@ func (ss *session) plan(ctx context.Context, p *protocol.FollowStart, confirmed 
 // history can feed the edges that hold no other prefixes, if they know how to add the rest later.
 func (ss *session) canFeed(o *Offer, p *protocol.FollowStart) bool {
 	switch {
-	case o.Head.Revision == 0 || o.Partial && len(o.Subset) == 0:
+	case o.Head.Revision == 0 || (o.Partial && len(o.Subset) == 0):
 		return false
 	case !ss.interleaves():
 		return !o.Partial && o.unfilledUpTo(o.Subset) == 0 && o.Deferred.Until == 0
@@ -168,7 +168,7 @@ func (ss *session) canFeed(o *Offer, p *protocol.FollowStart) bool {
 
 // canFollow reports whether the prefixes that an edge holds allow it to follow o.
 func (ss *session) canFollow(o *Offer, p *protocol.FollowStart) bool {
-	return slices.Equal(p.Held, o.Subset) || ss.interleaves() && o.Subset.Includes(p.Held)
+	return slices.Equal(p.Held, o.Subset) || (ss.interleaves() && o.Subset.Includes(p.Held))
 }
 
 // isAheadOf reports whether the edge knows of a revision whose keys o lacks.

@@ -142,7 +142,7 @@ func (ss *session) versions(ctx context.Context, b []byte) ([]byte, error) {
 				return true
 			}
 			// A large value begins a page, so that the same page can be resumed on another link.
-			if full = len(page) >= req.MaxBytes || len(page) > 0 && len(c.Record.Value) > req.MaxBytes; !full {
+			if full = len(page) >= req.MaxBytes || (len(page) > 0 && len(c.Record.Value) > req.MaxBytes); !full {
 				page = edgedb.AppendChange(page, c)
 			}
 			return !full

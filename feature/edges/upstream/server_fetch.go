@@ -72,7 +72,7 @@ func (ss *session) fetch(ctx context.Context, b []byte) ([]byte, error) {
 		proof, proven := ss.backend.Proof() // before the view, so that it holds for the view
 		// A relay may pass on a change just before it records the proof that came with it. The sibling's
 		// blocking queries then wait for that proof.
-		due = due || proved != nil && proven && proof.Monotonic-ss.feed.offered.proof.Monotonic > protocol.SiblingWait
+		due = due || (proved != nil && proven && proof.Monotonic-ss.feed.offered.proof.Monotonic > protocol.SiblingWait)
 		u, changed, err := ss.nextUpdate(ctx, req.MaxBytes, ss.nudged.Swap(false) || due)
 		switch {
 		case err != nil:
@@ -157,7 +157,7 @@ func (ss *session) nextUpdate(ctx context.Context, maxBytes int, due bool) (*pro
 	defer o.View.Close()
 	f := &ss.feed
 	synchronizing := f.backlog != nil && ss.inGeneration(o)
-	if !synchronizing && !ss.isPlaced(o) || !slices.Equal(o.Subset, f.subset) {
+	if (!synchronizing && !ss.isPlaced(o)) || !slices.Equal(o.Subset, f.subset) {
 		return &protocol.Update{Restart: true}, nil, nil
 	}
 	if ss.interleaves() && ss.isPlaced(o) && !ss.inOrder.Load() {

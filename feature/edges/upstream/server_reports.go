@@ -99,7 +99,7 @@ func (s *Server) sighting(links []tracked) edgeinfo.EdgeSighting {
 		r.State, r.Health = command.EdgeUnreachable, condition.Settings(r.Health)
 	case t.paused:
 		r.State = command.EdgePaused
-	case level || r.Staleness >= 0 && r.Staleness < protocol.SilentAfter.Seconds():
+	case level || (r.Staleness >= 0 && r.Staleness < protocol.SilentAfter.Seconds()):
 		r.State = command.EdgeLevel
 	}
 	sighting := edgeinfo.EdgeSighting{EdgeReport: r}

@@ -32,7 +32,7 @@ func (ss *session) restrict(ctx context.Context, p *protocol.FollowStart, planne
 		p.Restrictions = command.Restrictions{Limited: true, Keys: p.Held}
 	}
 	at := max(p.Head.Revision, p.Head.CatalogRevision)
-	if !planned.Loses(at, o.Catalog) || !p.Restrictions.Mode.Enforces() && !p.Restrictions.Limited {
+	if !planned.Loses(at, o.Catalog) || (!p.Restrictions.Mode.Enforces() && !p.Restrictions.Limited) {
 		return planned, nil
 	}
 	if p.Restrictions.StricterMode(protocol.RestrictionsIn(o.Catalog).Mode) || p.Restrictions.Withholds(o.Catalog.Subset()) {

@@ -64,7 +64,7 @@ func copyOf(links []*tracked) []tracked {
 func currentOf(links []tracked) *tracked {
 	current := &links[0]
 	for i := range links {
-		if t := &links[i]; t.isOpen() || !current.isOpen() && t.silence() <= current.silence() {
+		if t := &links[i]; t.isOpen() || (!current.isOpen() && t.silence() <= current.silence()) {
 			current = t
 		}
 	}
@@ -130,7 +130,7 @@ func (s *Server) regroupLocked(ss *session, r *protocol.Report, catalog *edgedb.
 	for i, e := range slices.Concat([]protocol.FedEdge{ss.own(r)}, r.Fed[:min(len(r.Fed), maxFed)]) {
 		// A relay can speak only for the other edges of its own site.
 		known := s.edges[e.ID]
-		if i > 0 && (e.ID == ss.peer.ID || protocol.RecordIn(catalog, e.Name).ID != e.ID && (known == nil || known[0].site != ss.peer.Site)) {
+		if i > 0 && (e.ID == ss.peer.ID || (protocol.RecordIn(catalog, e.Name).ID != e.ID && (known == nil || known[0].site != ss.peer.Site))) {
 			continue
 		}
 		var t *tracked

@@ -100,5 +100,5 @@ type Progress struct {
 // feeding the edges that ignore them. So does one that was bootstrapped in the mode allow, to avoid an outage.
 func (o *Offer) requiresACLs() bool {
 	s := protocol.ACLSettingIn(o.Catalog)
-	return s.ChosenAt > 0 && s.Mode.Enforces() || s.SinceBootstrap && s.Mode == command.ACLDeny
+	return (s.ChosenAt > 0 && s.Mode.Enforces()) || (s.SinceBootstrap && s.Mode == command.ACLDeny)
 }

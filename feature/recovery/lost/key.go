@@ -100,7 +100,7 @@ func (k *Key) Compare(ctx context.Context, c *client.Client, force bool) error {
 	case now.Session != "":
 		return k.compareLocked(ctx, c, now.Session, equal)
 	case k.Action == "delete" && !exists, equal && (!k.maybeEphemeral || !k.isShared(k.Current)):
-		k.Action, k.untouched = "none", !exists || now.TTL == 0 && k.isShared(k.Current)
+		k.Action, k.untouched = "none", !exists || (now.TTL == 0 && k.isShared(k.Current))
 		if exists && !k.isShared(k.Current) {
 			return k.checkOrigin(ctx, c)
 		}
@@ -163,7 +163,7 @@ func (k *Key) noteViolation(err error) error {
 
 // isShared reports whether the key's change at a revision was its last before the timelines diverged.
 func (k *Key) isShared(revision uint64) bool {
-	return revision == k.shared || !k.proven && revision <= k.fork // a set-aside file does not have the shared state
+	return revision == k.shared || (!k.proven && revision <= k.fork) // a set-aside file does not have the shared state
 }
 
 // compareLocked is compare for a key that a session holds. Such a key is never written, so it is a
@@ -174,7 +174,7 @@ func (k *Key) compareLocked(ctx context.Context, c *client.Client, holder string
 		return err
 	}
 	releaseLost := k.isShared(k.Current) && k.Last.Session != holder
-	if s.Behavior == command.BehaviorDelete && k.Ephemeral || s.Behavior == command.BehaviorRelease && equal && !releaseLost {
+	if (s.Behavior == command.BehaviorDelete && k.Ephemeral) || (s.Behavior == command.BehaviorRelease && equal && !releaseLost) {
 		k.Action = "none"
 	} else {
 		k.Conflict = command.ConflictLocked
@@ -261,7 +261,7 @@ func endsSession(ctx context.Context, c *client.Client, revision uint64, id stri
 		return false
 	}
 	_, err = store.ReadPage(page, before.Moment, revision, func(ch *command.Change) error {
-		ended = ended || ch.Deleted && ch.Record.Key == store.SpaceSessions+id
+		ended = ended || (ch.Deleted && ch.Record.Key == store.SpaceSessions+id)
 		return nil
 	}, nil)
 	return ended && err == nil

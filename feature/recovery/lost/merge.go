@@ -38,7 +38,7 @@ func (p *Plan) merge(w *source, keys map[string]*Key) {
 		switch {
 		case known != nil && known.Revision == k.Revision && known.sameChange(k):
 			known.maybeEphemeral = known.maybeEphemeral && k.maybeEphemeral
-			known.Ephemeral = known.Ephemeral || k.Ephemeral && !known.proven
+			known.Ephemeral = known.Ephemeral || (k.Ephemeral && !known.proven)
 			if !known.proven {
 				known.fork = min(known.fork, k.fork)
 			}
@@ -100,7 +100,7 @@ func samePoint(a, b command.PointInTime) bool {
 func (p *Plan) adjustForOtherSources(k *Key) {
 	resolved := p.resolvedUpTo(k)
 	switch {
-	case p.gathered && (k.Recovered || !k.proven && resolved > 0):
+	case p.gathered && (k.Recovered || (!k.proven && resolved > 0)):
 		k.Action, k.Conflict, k.untouched = "none", "", false
 	case k.disputed != "":
 		k.Conflict = k.disputed

@@ -36,7 +36,7 @@ func (p *Plan) Dismiss(ctx context.Context) error {
 func (p *Plan) isRecovered(w *source) bool {
 	return !w.partial && !slices.ContainsFunc(w.keys, func(name string) bool {
 		k := p.byKey[name]
-		return k != nil && (k.Conflict != "" || !k.written && (k.Action != "none" || k.untouched))
+		return k != nil && (k.Conflict != "" || (!k.written && (k.Action != "none" || k.untouched)))
 	})
 }
 

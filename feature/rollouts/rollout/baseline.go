@@ -64,7 +64,7 @@ func beforeLast(s, separator string) string {
 // isFailing reports whether a program's last report is a failure, even if it has fallen silent since.
 func isFailing(rep command.SiteReport) bool {
 	return rep.State == command.SiteFailed ||
-		rep.State == command.SiteSilent && rep.FailedIndex >= max(rep.Index, 1) && (rep.Reason != "" || rep.Failure == "")
+		(rep.State == command.SiteSilent && rep.FailedIndex >= max(rep.Index, 1) && (rep.Reason != "" || rep.Failure == ""))
 }
 
 // replaces reports whether next is the program of old on another host or node: it began after old's last report.
@@ -73,7 +73,7 @@ func replaces(next, old command.SiteReport) bool {
 	case next.State == command.SiteSilent:
 		return false
 	case next.Node != old.Node && next.Name == old.Name && next.Prefix == old.Prefix, upgrades(next, old):
-		return old.State == command.SiteSilent || old.TTL == "" && next.Index > old.Index
+		return old.State == command.SiteSilent || (old.TTL == "" && next.Index > old.Index)
 	}
 	return old.State == command.SiteSilent && next.Known <= old.Age && old.Age < old.Known && instanceOf(next).sameProgram(instanceOf(old))
 }
@@ -90,7 +90,7 @@ func upgrades(next, old command.SiteReport) bool {
 func (b baseline) isLeftOver(rep command.SiteReport, reports []command.SiteReport) bool {
 	counted := rep.State == command.SiteSilent && slices.ContainsFunc(b.Programs, instanceOf(rep).sameProgram)
 	return slices.ContainsFunc(reports, func(other command.SiteReport) bool {
-		return replaces(other, rep) || counted && other.State != command.SiteSilent && instanceOf(other).sameProgram(instanceOf(rep))
+		return replaces(other, rep) || (counted && other.State != command.SiteSilent && instanceOf(other).sameProgram(instanceOf(rep)))
 	})
 }
 
@@ -144,7 +144,7 @@ func (s *state) isEmpty(prefix string) bool {
 // failureIsUndone reports whether rep is known to be the failure of a healthy program with a version that has been
 // rolled back since. The program has then yet to report on the restored keys.
 func (d *round) failureIsUndone(site string, rep command.SiteReport) bool {
-	if rep.State != command.SiteFailed || rep.TTL == "" && !rep.Recurring {
+	if rep.State != command.SiteFailed || (rep.TTL == "" && !rep.Recurring) {
 		return false
 	}
 	rec, target := d.undoneWrite(site, rep.Prefix)
@@ -197,7 +197,7 @@ func (d *round) takeBaseline(r *record, site string, have version) (b baseline) 
 	}
 	if len(b.Programs) == 0 && len(have) > 0 {
 		for _, rec := range r.sites {
-			b.Unknown = b.Unknown || rec.Wave < r.Wave && len(rec.Programs) > 0
+			b.Unknown = b.Unknown || (rec.Wave < r.Wave && len(rec.Programs) > 0)
 		}
 	}
 	return b
@@ -213,7 +213,7 @@ func (b siteRecord) alreadyFailing(rep command.SiteReport, reports []command.Sit
 // has had nothing to reject before, so no earlier failure excuses it.
 func (b siteRecord) failureCounts(rep command.SiteReport, reports []command.SiteReport) bool {
 	rejected := rep.FailedIndex >= b.Index && strings.Contains(rep.Failure, command.CheckFailed)
-	return rejected && b.Previous == emptyVersion || b.wasHealthy(rep, reports)
+	return (rejected && b.Previous == emptyVersion) || b.wasHealthy(rep, reports)
 }
 
 // wasHealthy reports whether the sender of rep, which is one of a site's reports, was healthy at the write.

@@ -360,7 +360,7 @@ func TestRollback_AwaitsOnlyTheProgramsThatWereHealthy(t *testing.T) {
 			f.tills("s1", c.after)
 			time.Sleep(settleTime)
 			r := f.wantState("r", command.RolloutRolledBack, "s1")
-			if (r.Inexact || r.Unconfirmed > 0) != c.counts || !c.counts && !strings.Contains(r.Targets[0].Reason, "out of paper") {
+			if (r.Inexact || r.Unconfirmed > 0) != c.counts || (!c.counts && !strings.Contains(r.Targets[0].Reason, "out of paper")) {
 				f.t.Errorf("%+v: %+v", c, r)
 			}
 		})

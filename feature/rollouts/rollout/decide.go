@@ -259,7 +259,7 @@ func (d *round) rollBack(r *record) ([]*step, error) {
 	var inexact, emptied sample
 	var example string
 	for _, site := range slices.Sorted(maps.Keys(r.sites)) {
-		if rec := r.sites[site]; !rec.Restored || r.Overwrite && !rec.Forced && rec.Remains != "" {
+		if rec := r.sites[site]; !rec.Restored || (r.Overwrite && !rec.Forced && rec.Remains != "") {
 			due = append(due, site)
 		} else if rec.Remains != "" {
 			inexact.add(site)

@@ -344,7 +344,7 @@ func (e *Engine) note(st *step, err error) error {
 		}
 		return nil
 	default:
-		e.unsure = e.unsure || !final.Has(err) && !errors.Is(err, command.ErrNotJournaled)
+		e.unsure = e.unsure || (!final.Has(err) && !errors.Is(err, command.ErrNotJournaled))
 		p.waitsFor, p.stuckSince = err.Error(), cmp.Or(p.stuckSince, time.Now())
 	}
 	return err

@@ -142,7 +142,7 @@ func (d *round) failure(r *record, site string, from uint64) (string, error) {
 		// If the site already had the version, the index does not tell whether a past failure preceded the rollout.
 		mayBeOlder := rec.Previous == r.Version || rep.FailedIndex < from
 		lasts := isFailing(rep) && rep.Index >= rep.FailedIndex
-		if rep.FailedIndex == 0 || mayBeOlder && !lasts || !rec.failureCounts(rep, reports) {
+		if rep.FailedIndex == 0 || (mayBeOlder && !lasts) || !rec.failureCounts(rep, reports) {
 			continue
 		}
 		if first, err := d.firstIndex(r, site, rep.Prefix); err != nil {
@@ -256,7 +256,7 @@ func (d *round) weighReports(r *record, site string, p *siteProgress) (verdict, 
 		case first == 0, rec.isLeftOver(rep, reports):
 		case rec.alreadyFailing(rep, reports):
 			prior = describePriorFailure(rep)
-			v.checking = v.checking || rec.Previous == emptyVersion && rep.Index < first && d.now.Sub(p.written) < startTimeout
+			v.checking = v.checking || (rec.Previous == emptyVersion && rep.Index < first && d.now.Sub(p.written) < startTimeout)
 		case rep.State == command.SiteApplied && rep.Index >= first:
 			applied = true
 			if heard.Before(v.heard) {

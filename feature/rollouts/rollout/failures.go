@@ -15,7 +15,7 @@ import (
 func allowedFailures(limit string, written int) (int, error) {
 	digits, isPercent := strings.CutSuffix(cmp.Or(limit, "0"), "%")
 	n, err := strconv.Atoi(digits)
-	if err != nil || n < 0 || isPercent && n > 100 {
+	if err != nil || n < 0 || (isPercent && n > 100) {
 		return 0, fmt.Errorf("the limit of failures %.80q is neither a whole number nor a percentage from 0%% to 100%%", limit)
 	}
 	if isPercent {

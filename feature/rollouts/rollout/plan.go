@@ -300,7 +300,7 @@ func (s *state) noteOwnKeys(p *plan, site string, have, want version) error {
 	repeats := slices.ContainsFunc(earlier, func(o *record) bool { return o.From == p.From && o.To == p.To })
 	all := len(have) > 0 && p.changes[site].Deletes == len(have)
 	most := 2*deleted > len(have) && 2*lostValues(have, want) > len(have)
-	if most || all && (deleted > 0 || !repeats) {
+	if most || (all && (deleted > 0 || !repeats)) {
 		p.mostlyDeleted.add(site)
 	}
 	return err

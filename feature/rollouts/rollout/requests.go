@@ -74,7 +74,7 @@ func (e *Engine) Serve(ctx context.Context, q Request) ([]command.Rollout, error
 
 func (e *Engine) report(ctx context.Context, q Request) ([]command.Rollout, error) {
 	action, id := q.Action, q.Spec.ID
-	if last := e.published.Load(); action == Get && !last.reversed[id] || action == List && last.metrics.Active > 0 {
+	if last := e.published.Load(); (action == Get && !last.reversed[id]) || (action == List && last.metrics.Active > 0) {
 		if err := e.survey(ctx); err != nil {
 			return nil, err
 		}
@@ -95,7 +95,7 @@ func (e *Engine) report(ctx context.Context, q Request) ([]command.Rollout, erro
 				return err
 			}
 			status := d.summary(r)
-			if action == Get || action == List && !r.State.Over() {
+			if action == Get || (action == List && !r.State.Over()) {
 				if status, err = d.status(r); err != nil {
 					return err
 				}

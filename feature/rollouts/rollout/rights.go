@@ -82,7 +82,7 @@ func (s *state) authorize(r *record, q Request) error {
 	sites := slices.Concat(s.unwritten(r), slices.Collect(maps.Keys(r.sites)), slices.Collect(maps.Keys(r.Edited)))
 	lacks := func(prefix string) bool { return !q.Rights.DecideTree(acl.Write, acl.Key, prefix).Allowed }
 	if slices.ContainsFunc(sites, func(site string) bool { return lacks(r.prefix(site)) }) ||
-		len(sites) == 0 && slices.ContainsFunc(r.Writable.Prefixes, lacks) {
+		(len(sites) == 0 && slices.ContainsFunc(r.Writable.Prefixes, lacks)) {
 		return denied
 	}
 	return nil

@@ -134,7 +134,7 @@ func (w *simulation) completes(s command.RolloutSpec, r *release) bool {
 func (w *simulation) wantStopped(s command.RolloutSpec, r *release) {
 	bake, err := time.ParseDuration(s.Bake)
 	w.must(err)
-	if r.defect == crashesLate || r.defect > crashesLate && w.random.IntN(2) == 0 {
+	if r.defect == crashesLate || (r.defect > crashesLate && w.random.IntN(2) == 0) {
 		r.delay = w.between(healthGrace, bake)
 	}
 	w.publish(s, r)

@@ -177,7 +177,7 @@ func (d *round) siteStatus(r *record, site string) (verdict, error) {
 	}
 	reason, err := d.failure(r, site, p.index)
 	recovered := v.state == command.SiteApplied && (rec.Failure != "" || r.State.Over())
-	if reason = cmp.Or(reason, rec.Failure); reason != "" && !recovered || err != nil {
+	if reason = cmp.Or(reason, rec.Failure); (reason != "" && !recovered) || err != nil {
 		return verdict{state: command.SiteFailed, reason: reason}, err
 	}
 	if v.state == command.SiteOffline {

@@ -33,7 +33,7 @@ func (d *round) verifyRollback(r *record, site string) (worst caveat, reason str
 	for _, rep := range reports {
 		if first, err := d.firstIndex(r, site, rep.Prefix); err != nil {
 			return 0, "", err
-		} else if first == 0 || rec.alreadyFailing(rep, reports) || rec.isLeftOver(rep, reports) && !isFailing(rep) {
+		} else if first == 0 || rec.alreadyFailing(rep, reports) || (rec.isLeftOver(rep, reports) && !isFailing(rep)) {
 			continue
 		}
 		switch restored, err := lastChange(d.view, max(rep.Prefix, r.prefix(site))); {

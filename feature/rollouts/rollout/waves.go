@@ -34,7 +34,7 @@ func parseWaves(texts []string) (waves []wave, err error) {
 				return nil, fmt.Errorf("invalid wave: %w", err)
 			}
 			waves = append(waves, wave{selector: text})
-		case err != nil || n < 1 || isPercent && n > 100:
+		case err != nil || n < 1 || (isPercent && n > 100):
 			return nil, fmt.Errorf("the wave %.80q is not a positive whole number, a percentage from 1%% to 100%%, or a site selector", text)
 		case isPercent && n > highest.percent:
 			waves, highest.percent = append(waves, wave{percent: n}), n
@@ -83,7 +83,7 @@ func (s *state) forecast(r *record, rank func(site string) int) (map[int][]strin
 		w := waves[n-1]
 		var rest []string
 		for _, site := range left {
-			if w.selector == "" && reached < w.reach(all) || w.selector != "" && siterules.SelectsSite(w.selector, site, s.labels[site]) {
+			if (w.selector == "" && reached < w.reach(all)) || (w.selector != "" && siterules.SelectsSite(w.selector, site, s.labels[site])) {
 				byWave[n] = append(byWave[n], site)
 				reached++
 			} else {
@@ -124,7 +124,7 @@ type tally struct {
 // needed returns how many sites must have baked for a wave to pass. One unwritten site never blocks a wave that has
 // other sites. Nor does it block a wave of its own, if an earlier wave has tested the version.
 func (t tally) needed(percent int, tested bool) int {
-	if tested && (t.size == 1 && t.unwritten == 1 || t.size == 0) {
+	if tested && ((t.size == 1 && t.unwritten == 1) || t.size == 0) {
 		return 0
 	}
 	return max(1, min(t.size*percent/100, t.size-min(t.unwritten, 1)))

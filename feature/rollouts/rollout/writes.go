@@ -146,7 +146,7 @@ func (s *state) ownKeys(r *record, site string, have, want version) ([]string, e
 func (s *state) checkUnplanned(r *record, site string, have, want version) error {
 	own, err := s.ownKeys(r, site, have, want)
 	for _, name := range own {
-		if have[name].ModifyRevision > r.Index || want[name] == nil && !r.Discarding {
+		if have[name].ModifyRevision > r.Index || (want[name] == nil && !r.Discarding) {
 			return editedError{site, have[name].Key}
 		}
 	}

@@ -51,11 +51,11 @@ func excludesIntegers(s *jsonschema.Schema) bool {
 	isInteger := func(value any) bool {
 		_, ok := value.(int64)
 		f, isFloat := value.(float64)
-		return ok || isFloat && f == math.Trunc(f)
+		return ok || (isFloat && f == math.Trunc(f))
 	}
 	bounds := &jsonschema.Schema{
 		Bool: s.Bool, Types: s.Types, Minimum: s.Minimum, Maximum: s.Maximum, ExclusiveMinimum: s.ExclusiveMinimum, ExclusiveMaximum: s.ExclusiveMaximum,
 	}
-	return s.Const != nil && !isInteger(*s.Const) || s.Enum != nil && !slices.ContainsFunc(s.Enum.Values, isInteger) || rangeOf(bounds, nil) == nil ||
+	return (s.Const != nil && !isInteger(*s.Const)) || (s.Enum != nil && !slices.ContainsFunc(s.Enum.Values, isInteger)) || rangeOf(bounds, nil) == nil ||
 		excludesIntegers(s.Ref) || slices.ContainsFunc(s.AllOf, excludesIntegers) || noneOf(s.AnyOf) || noneOf(s.OneOf)
 }

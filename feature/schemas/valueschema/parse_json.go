@@ -129,7 +129,7 @@ func (r *jsonReader) array(depth int) (any, *command.Violation) {
 func (r *jsonReader) object(depth int) (any, *command.Violation) {
 	object := map[string]any{}
 	for !r.skip('}') {
-		if len(object) > 0 && !r.skip(',') || !r.skip('"') {
+		if (len(object) > 0 && !r.skip(',')) || !r.skip('"') {
 			return nil, invalidJSON()
 		}
 		name, v := r.quoted()

@@ -30,7 +30,7 @@ func compile(s command.Schema) (r *rules, err error) {
 	r = &rules{parse: parsers[s.Format], counter: &counterRange{math.MinInt64, math.MaxInt64}}
 	r.extended = s.Format == DocumentFormat || len(s.KeyPattern) > version8Pattern
 	if s.Format == DocumentFormat {
-		if len(s.JSONSchema) == 0 || s.Match+s.KeyPattern != "" || s.Prefix != "" && !strings.HasSuffix(s.Prefix, "/") {
+		if len(s.JSONSchema) == 0 || s.Match+s.KeyPattern != "" || (s.Prefix != "" && !strings.HasSuffix(s.Prefix, "/")) {
 			return nil, errors.New("the format document needs a JSON Schema and a prefix that ends with a slash, and takes no glob or key pattern")
 		}
 		r.parse = parseJSON

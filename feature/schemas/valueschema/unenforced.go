@@ -112,7 +112,7 @@ func whyIgnored(s *jsonschema.Schema, object map[string]any, name string) string
 }
 
 func allowsType(s *jsonschema.Schema, name string) bool {
-	return s.Types == nil || slices.Contains(s.Types.ToStrings(), name) || name == "number" && allowsType(s, "integer")
+	return s.Types == nil || slices.Contains(s.Types.ToStrings(), name) || (name == "number" && allowsType(s, "integer"))
 }
 
 // sourceOf returns the JSON pointer and the keywords of s in document. They are empty if s is nil or a metaschema.

@@ -181,7 +181,7 @@ func isSafeURL(text string) bool {
 		return false
 	}
 	address, _ := netip.ParseAddr(u.Hostname())
-	return u.Scheme == "https" || u.Scheme == "http" && (address.IsLoopback() || u.Hostname() == "localhost")
+	return u.Scheme == "https" || (u.Scheme == "http" && (address.IsLoopback() || u.Hostname() == "localhost"))
 }
 
 // parsePublicKey reads one public key or certificate in PEM format.

@@ -66,8 +66,8 @@ func TestVerify_ChecksSignatureAndClaims(t *testing.T) {
 		"HS256 with the public key": {hmac, "algorithms"},
 	} {
 		claims, err := new(Verifier).Verify(t.Context(), "m", c, test.jwt)
-		if test.want == "" && (err != nil || claims.Values["ns"] != "a") ||
-			test.want != "" && (!errors.Is(err, command.ErrForbidden) || !strings.Contains(err.Error(), test.want)) {
+		if (test.want == "" && (err != nil || claims.Values["ns"] != "a")) ||
+			(test.want != "" && (!errors.Is(err, command.ErrForbidden) || !strings.Contains(err.Error(), test.want))) {
 			t.Errorf("%s: got %v, %v, want %q", name, claims, err, test.want)
 		}
 	}

@@ -106,14 +106,14 @@ func (s *enrolledSource) load(ctx context.Context, now time.Time, stale bool) (*
 	}
 	// A node with data starts with its certificate whatever the dates are.
 	usable := s.have != nil && s.have.Name.Node == s.cfg.ID && (s.cfg.HasData || s.have.valid.contains(now))
-	due := !usable || s.cfg.Token != "" && !allows(s.have.Name.Role, s.cfg.role())
+	due := !usable || (s.cfg.Token != "" && !allows(s.have.Name.Role, s.cfg.role()))
 	// Startup does not wait for a routine renewal, because the site may be cut off.
 	if !due && !starting {
 		due = stale || s.waiting || !s.have.valid.contains(now) || s.isAging(now) || s.lacksHosts() || s.hasNewToken(now)
 		// A certificate issued after a change of node ID names the previous ID as its predecessor.
 		// Once the new ID is a member, renew the certificate to drop that reference. Otherwise the
 		// reference would get the node rejected if autopilot removed the node temporarily.
-		due = due || EnrollmentOf(s.have.Certificate.Leaf).Predecessor != "" && s.cfg.isMember(s.cfg.ID)
+		due = due || (EnrollmentOf(s.have.Certificate.Leaf).Predecessor != "" && s.cfg.isMember(s.cfg.ID))
 	}
 	var problem error
 	if due {
@@ -291,7 +291,7 @@ func (s *enrolledSource) ask(ctx context.Context, address string, now time.Time)
 	switch {
 	case !s.hasToken() && !before:
 		return nil, fmt.Errorf("%w: the previous one expired at %s: start the node with a new --join-token", errRejected, s.have.Expires().Format(time.RFC3339))
-	case !s.hasToken() || !before || s.have.Name.Node == s.cfg.ID && s.tokenExpired(now):
+	case !s.hasToken() || !before || (s.have.Name.Node == s.cfg.ID && s.tokenExpired(now)):
 		return s.enroll(ctx, address, now, before)
 	}
 	own := s.have.Name.Node == s.cfg.ID && !s.tokenAllowsMore()

@@ -145,7 +145,7 @@ type voterTime struct {
 // and goes back from a confirmed time only if that makes the node's own certificate valid.
 func (c *Credentials) believes(t time.Time, clock *homeclock.Clock) bool {
 	now := clock.Now()
-	return t.After(now) || !clock.HasPassed(t, c.valid.from) && (!clock.Confirmed() || c.valid.contains(t) && !c.valid.contains(now))
+	return t.After(now) || (!clock.HasPassed(t, c.valid.from) && (!clock.Confirmed() || (c.valid.contains(t) && !c.valid.contains(now))))
 }
 
 // askTime asks the node at address for the time, and verifies that the node has a voter's certificate

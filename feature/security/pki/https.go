@@ -48,7 +48,7 @@ func (s *fileSource) loadForClients() {
 
 // wantsEarlyRenewal reports whether it is time to call renewEarly.
 func (s *enrolledSource) wantsEarlyRenewal(now time.Time) bool {
-	if !s.cfg.ServesHTTPS || s.cfg.Role.MayVote() || now.Sub(s.triedEarly).Abs() < earlyPause && !s.metVoter.Load() {
+	if !s.cfg.ServesHTTPS || s.cfg.Role.MayVote() || (now.Sub(s.triedEarly).Abs() < earlyPause && !s.metVoter.Load()) {
 		return false
 	}
 	if s.cfg.Clock != nil && now.Sub(s.cfg.Clock.Trusted()) > clockSkew { // see isAging

@@ -346,7 +346,7 @@ func (k *Keeper) verify(cs tls.ConnectionState) error {
 		differs = differs || lifetimeOf(leaf) > lifetimeOf(c.Certificate.Leaf)
 	}
 	last := cs.PeerCertificates[len(cs.PeerCertificates)-1]
-	if differs || last.IsCA && !c.hasCA(Fingerprint(last)) {
+	if differs || (last.IsCA && !c.hasCA(Fingerprint(last))) {
 		wake.TrySend(k.stale, struct{}{})
 	}
 	return err

@@ -83,7 +83,7 @@ func (g *LastGood) Save(bundle, key []byte) {
 func NeverEnrolled(dir string) bool {
 	all, err := os.ReadDir(dir)
 	copies, _ := fs.Glob(os.DirFS(dir), "last-good-*") // the pattern is valid
-	return errors.Is(err, fs.ErrNotExist) || len(copies) > 0 && len(copies) == len(all)
+	return errors.Is(err, fs.ErrNotExist) || (len(copies) > 0 && len(copies) == len(all))
 }
 
 // EraseKeyCopy deletes the copy of an externally managed certificate and key from dir.
@@ -146,7 +146,7 @@ func (s *fileSource) loadLastGood(now time.Time) *Credentials {
 	}
 	if last != nil {
 		same := last.Certificate.Leaf.Equal(have.Certificate.Leaf)
-		if same && bytes.Equal(ca, s.fallbackCA) || !same && last.valid.contains(now) {
+		if (same && bytes.Equal(ca, s.fallbackCA)) || (!same && last.valid.contains(now)) {
 			return last
 		}
 	}

@@ -33,7 +33,7 @@ type source interface {
 // edge that has data or already runs takes a chain with wrong dates if it has no better one, because
 // it must keep serving its site.
 func (c *Config) adopt(chain [][]byte, key crypto.PrivateKey, trust *Trust, now time.Time) (*Credentials, error) {
-	if last := c.Last.Load(); !c.Role.MayVote() && (last == nil && c.HasData || last != nil && !last.valid.contains(now)) {
+	if last := c.Last.Load(); !c.Role.MayVote() && ((last == nil && c.HasData) || (last != nil && !last.valid.contains(now))) {
 		return newUndatedCredentials(chain, key, trust, now)
 	}
 	return newCredentials(chain, key, trust, now)
@@ -180,7 +180,7 @@ func (s *fileSource) parse(read [3][]byte, now time.Time) (*Credentials, error) 
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", s.cfg.CertFile, err)
 	}
-	if n := have.Name; n.Site != s.cfg.Site || n.Node != s.cfg.ID && n.Node != s.cfg.Name {
+	if n := have.Name; n.Site != s.cfg.Site || (n.Node != s.cfg.ID && n.Node != s.cfg.Name) {
 		return nil, fmt.Errorf("%s is the certificate of %s, but this node is %s at site %s", s.cfg.CertFile, n, s.cfg.Name, s.cfg.Site)
 	}
 	if held, needed := have.Name.Role, s.cfg.role(); !allows(held, needed) {

@@ -79,7 +79,7 @@ func (t *Trust) validityOf(chain []*x509.Certificate, usage x509.ExtKeyUsage, no
 				v.until = c.NotAfter
 			}
 		}
-		if valid := v.contains(now); i == 0 || valid && !best.contains(now) || valid == best.contains(now) && v.until.After(best.until) {
+		if valid := v.contains(now); i == 0 || (valid && !best.contains(now)) || (valid == best.contains(now) && v.until.After(best.until)) {
 			best = v
 		}
 	}
@@ -108,7 +108,7 @@ func (v validity) checkDates(leaf *x509.Certificate, now time.Time) error {
 // Error implements error. The text does not change as time passes, so that it is logged only once.
 func (e *datesError) Error() string {
 	subject := "the certificate of " + subjectName(e.leaf)
-	if e.expired && e.until.Before(e.leaf.NotAfter) || !e.expired && e.from.After(startOf(e.leaf)) {
+	if (e.expired && e.until.Before(e.leaf.NotAfter)) || (!e.expired && e.from.After(startOf(e.leaf))) {
 		subject = "the CA of " + subject
 	}
 	if e.expired {

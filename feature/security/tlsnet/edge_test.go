@@ -27,7 +27,7 @@ func TestEnroll_NeverRaisesTheRole(t *testing.T) {
 			for j, wanted := range roles {
 				check := func(with string, k *pki.Keeper, err error) {
 					want := command.Credential{Site: "east", Node: "e1-02", Votes: wanted == command.RoleVoter, Edge: wanted == command.RoleEdge}
-					if j > i && !pki.IsRejected(err) || j <= i && (err != nil || k.Current().Name.Credential() != want) {
+					if (j > i && !pki.IsRejected(err)) || (j <= i && (err != nil || k.Current().Name.Credential() != want)) {
 						w.Errorf("%s with the %s of %s: %v, %v", wanted, with, held, k.State(), err)
 					}
 				}

@@ -50,7 +50,7 @@ func TestEnroll_RejectsHostNamesOfOtherSites(t *testing.T) {
 				ID: "e1-01", Site: "east", Role: command.RoleLearner, Hosts: []string{"KV.example.org"}, Token: token, KeptFile: filepath.Join(w.TempDir(), "kept"),
 				Members: func() []string { return []string{"n1:1"} }, Dial: n1.host.Dial, Log: hclog.NewNullLogger(),
 			}).Begin(w.Context())
-			if allowed != nil && err != nil || allowed == nil && (err == nil || !strings.Contains(err.Error(), "--allow-host")) {
+			if (allowed != nil && err != nil) || (allowed == nil && (err == nil || !strings.Contains(err.Error(), "--allow-host"))) {
 				w.Errorf("with a token that allows %v: %v", allowed, err)
 			}
 		}

@@ -117,7 +117,7 @@ func speaksNoTLS(err error) bool {
 	var header tls.RecordHeaderError
 	var alert tls.AlertError
 	var invalid *tls.CertificateVerificationError
-	return errors.As(err, &header) || !errors.As(err, &alert) && !errors.As(err, &invalid) && hungUp(err)
+	return errors.As(err, &header) || (!errors.As(err, &alert) && !errors.As(err, &invalid) && hungUp(err))
 }
 
 // Listen listens on address. The listener returns connections that have completed their handshake,

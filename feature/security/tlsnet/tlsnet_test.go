@@ -220,7 +220,7 @@ func TestNetwork_AcceptsPlainNodesOnlyWhileAllowed(t *testing.T) {
 			if err != nil {
 				w.Fatal(err)
 			}
-			if who, err := credential(w, far); who != (command.Credential{}) || (err == nil) != allowed || err != nil && !errors.Is(err, command.ErrTLSRequired) {
+			if who, err := credential(w, far); who != (command.Credential{}) || (err == nil) != allowed || (err != nil && !errors.Is(err, command.ErrTLSRequired)) {
 				w.Errorf("allowed %v: it comes as %+v, %v", allowed, who, err)
 			}
 			b := make([]byte, 4)
@@ -237,7 +237,7 @@ func TestNetwork_AcceptsPlainNodesOnlyWhileAllowed(t *testing.T) {
 				}
 			}()
 			near, err := with.Dial(w.Context(), "n2:1")
-			if (err == nil) != allowed || err != nil && (!strings.Contains(err.Error(), "n2:1 did not respond to the TLS handshake: a proxy") || strings.Contains(err.Error(), "without --tls")) {
+			if (err == nil) != allowed || (err != nil && (!strings.Contains(err.Error(), "n2:1 did not respond to the TLS handshake: a proxy") || strings.Contains(err.Error(), "without --tls"))) {
 				w.Errorf("allowed %v: to dial it gives %v", allowed, err)
 			}
 			if err == nil {

@@ -46,7 +46,7 @@ func (n *count) catchUp(ctx context.Context, state State, quotas *Quotas) (err e
 	if n.reached == 0 {
 		n.reached, _ = state.HistoryStart(command.Retention{Age: max(n.history.length, time.Hour), Bytes: math.MaxUint64}) // otherwise read all of it
 	}
-	for target := state.Revision(); n.reached < min(target, state.Revision()) || n.stored == 0 && target > 0; {
+	for target := state.Revision(); n.reached < min(target, state.Revision()) || (n.stored == 0 && target > 0); {
 		if n.stored == 0 {
 			clear(n.held[:])
 			n.tokens = fair.Pool[command.Owner]{}

@@ -31,7 +31,7 @@ func (w *window[K]) add(k K, n int64, c *accounting.Charge) {
 	if len(w.parts) > 0 {
 		p = w.parts[len(w.parts)-1]
 	}
-	if p == nil || time.Duration(c.Stamp-p.first) > w.length/windowParts || w.size > 0 && p.Total() > w.size/windowParts {
+	if p == nil || time.Duration(c.Stamp-p.first) > w.length/windowParts || (w.size > 0 && p.Total() > w.size/windowParts) {
 		p = &part[K]{first: c.Stamp}
 		w.parts = append(w.parts, p)
 	}

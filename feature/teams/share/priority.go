@@ -177,7 +177,7 @@ func (p *Priority) pauseLeft(team command.Owner, length time.Duration) time.Dura
 		return 0
 	}
 	left := length - time.Since(w.pausedAt)
-	if left <= 0 || time.Since(w.othersAt) >= quiet && p.writing.Total() == p.writing.Of(team) {
+	if left <= 0 || (time.Since(w.othersAt) >= quiet && p.writing.Total() == p.writing.Of(team)) {
 		w.pausedAt = time.Time{}
 		return 0
 	}

@@ -85,7 +85,7 @@ func (g *Guard) RenewSession(ctx context.Context, id string) (command.Session, e
 // access to any key, whose purpose may be to manage sessions.
 func (g *Guard) mayEndSession(ctx context.Context, id string) error {
 	who := g.Identity()
-	if who.Root != "" || who.IsAdministrator() || !g.Strict && !who.MayUnder(acl.Read, "") {
+	if who.Root != "" || who.IsAdministrator() || (!g.Strict && !who.MayUnder(acl.Read, "")) {
 		return g.MayUseSession(ctx, id)
 	}
 	var node string

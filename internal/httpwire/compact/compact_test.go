@@ -124,7 +124,7 @@ func TestReadRecords_UsesTheExpectedCountOnlyForCapacity(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := cap(leading); expected == len(want) && got != expected || got > maxAhead*len(want) {
+		if got := cap(leading); (expected == len(want) && got != expected) || got > maxAhead*len(want) {
 			t.Errorf("%d expected: the capacity is %d", expected, got)
 		}
 		if last, err := Records(rest); err != nil || !reflect.DeepEqual(append(leading, last...), want) {

@@ -71,7 +71,7 @@ func (s *Socket) next(fd uintptr) (done bool) {
 	if out := s.out; len(out) > 0 {
 		s.out = nil
 		s.written, _ = transfer(syscall.Write, fd, out)
-		return s.written < len(out) || s.sent != nil && !s.sent()
+		return s.written < len(out) || (s.sent != nil && !s.sent())
 	}
 	var err error
 	s.read, err = transfer(syscall.Read, fd, s.in)

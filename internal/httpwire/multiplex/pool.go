@@ -62,7 +62,7 @@ type slot struct {
 // r as an ordinary HTTP request. monitor may be nil.
 func (p *Pool) Do(ctx context.Context, r *Request, monitor Monitor, plain func() (Answer, bool, error)) (a Answer, sent bool, err error) {
 	c, canShare := classify(r.Target)
-	if !canShare || c.lists && r.Method != http.MethodGet {
+	if !canShare || (c.lists && r.Method != http.MethodGet) {
 		return plain()
 	}
 	if r.Method == http.MethodGet && p.declined.skip(r.Target, c.lists) {
@@ -84,7 +84,7 @@ func (p *Pool) Do(ctx context.Context, r *Request, monitor Monitor, plain func()
 			conn = s.await(ctx)
 		}
 	}
-	if conn == nil || !conn.Usable() || c.extended && !conn.extended {
+	if conn == nil || !conn.Usable() || (c.extended && !conn.extended) {
 		return plain()
 	}
 	a, sent, err = conn.do(ctx, r, monitor)
@@ -93,7 +93,7 @@ func (p *Pool) Do(ctx context.Context, r *Request, monitor Monitor, plain func()
 	}
 	// An idle connection may have died unnoticed. In that case a read is retried, as net/http does.
 	broken := err != nil && ctx.Err() == nil && !errors.Is(err, context.DeadlineExceeded) // a Monitor's error is such a timeout
-	if errors.Is(err, ErrElsewhere) || broken && r.Method == http.MethodGet {
+	if errors.Is(err, ErrElsewhere) || (broken && r.Method == http.MethodGet) {
 		return plain()
 	}
 	return a, sent, err
@@ -113,7 +113,7 @@ func (s *slot) await(ctx context.Context) *Conn {
 
 // connect starts to replace the connection of a slot in the background.
 func (p *Pool) connect(s *slot, old *Conn) {
-	if t := p.notBefore.Load(); p.closed.Load() || t != nil && time.Now().Before(*t) {
+	if t := p.notBefore.Load(); p.closed.Load() || (t != nil && time.Now().Before(*t)) {
 		return
 	}
 	over := make(chan struct{})

@@ -51,7 +51,7 @@ func (w *Response) Dismiss() { w.dismisses = true }
 // its long response is sent in chunks, interleaved with other responses.
 func (w *Response) Write(b []byte) (int, error) {
 	w.WriteHeaderNow()
-	if w.declined || w.repeatable && len(w.body)+len(b) > maxAnswer {
+	if w.declined || (w.repeatable && len(w.body)+len(b) > maxAnswer) {
 		w.Decline()
 		return 0, ErrElsewhere
 	}

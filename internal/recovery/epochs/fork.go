@@ -66,7 +66,7 @@ func (f *Fork) Has(index, term uint64) bool {
 		}
 		commitTerm = min(commitTerm, end.Term)
 	}
-	return term < commitTerm || term == f.Term && index <= f.Index
+	return term < commitTerm || (term == f.Term && index <= f.Index)
 }
 
 // SameFork reports whether a and b record the same promotion. If two forks of one epoch differ, two

@@ -87,7 +87,7 @@ func (k KeptPolicies) writeLimit(current command.SitePolicies, site string, labe
 func (all AllKeptPolicies) Writable(current command.SitePolicies, site string, labels command.Labels, edges bool) command.Subset {
 	keys := keyrecord.AllKeys()
 	for _, k := range all {
-		if p := k.writeLimit(current, site, labels); p != nil && (edges || !k.OfEdge && p.RestrictsMembers()) {
+		if p := k.writeLimit(current, site, labels); p != nil && (edges || (!k.OfEdge && p.RestrictsMembers())) {
 			keys = keys.Intersect(p.Writable(site))
 		}
 	}

@@ -24,7 +24,7 @@ func reportAllRecords(
 	w := command.Witness{Name: name, Epoch: v.Cluster().Epoch, Revision: v.Revision(), Trusted: true, Common: common}
 	all, err := readWitnessedRecords(v, common)
 	v.Close()
-	if err != nil && !errors.Is(err, command.ErrCorrupt) || w.Revision <= common {
+	if (err != nil && !errors.Is(err, command.ErrCorrupt)) || w.Revision <= common {
 		return err
 	}
 	w.Trusted = err == nil // the leader must not delete a token that is only unreadable
@@ -68,7 +68,7 @@ func ReadLostSecurity(v command.View) (lost command.LostSecurity, err error) {
 	lockouts, lockoutsErr := command.Lockouts(v)
 	lost.Records = slices.DeleteFunc(lost.Records, func(r command.LostRecord) bool {
 		value, _, err := v.Setting(r.Setting)
-		return err == nil && len(value) == 0 && !command.RulesOfSetting(r.Setting).Loss.Restricts || isRepeated(r.Setting, lost.Removed[r.Setting], lockouts)
+		return (err == nil && len(value) == 0 && !command.RulesOfSetting(r.Setting).Loss.Restricts) || isRepeated(r.Setting, lost.Removed[r.Setting], lockouts)
 	})
 	return lost, cmp.Or(err, lockoutsErr)
 }

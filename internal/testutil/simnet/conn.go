@@ -185,7 +185,7 @@ func wait(c <-chan struct{}, t *time.Timer, until time.Time) {
 }
 
 func earlier(a, b time.Time) time.Time {
-	if a.IsZero() || !b.IsZero() && b.Before(a) {
+	if a.IsZero() || (!b.IsZero() && b.Before(a)) {
 		return b
 	}
 	return a
@@ -460,7 +460,7 @@ func (p *pipe) expireLocked() {
 			p.mu.Lock()
 			defer p.mu.Unlock()
 			switch {
-			case p.since != since || !p.blocked && !p.deserted:
+			case p.since != since || (!p.blocked && !p.deserted):
 			case p.bytes > 0 && after < userTimeout:
 				look(userTimeout)
 			default:

@@ -76,7 +76,7 @@ func (n *Network) applyFaults(p *pipe) {
 		dialer = p.back
 	}
 	g := n.greyOf(dialer.from, dialer.to)
-	filtered := g.PortBlocked || g.Preface != "" && strings.HasPrefix(dialer.preface, g.Preface)
+	filtered := g.PortBlocked || (g.Preface != "" && strings.HasPrefix(dialer.preface, g.Preface))
 	p.setBlocked(filtered || p.old || !n.openLocked(p.from, p.to))
 	p.setLimits(n.greyOf(p.from, p.to))
 	n.schedule(p)
@@ -104,7 +104,7 @@ func (p *pipe) setLimits(g Grey) {
 }
 
 func (p *pipe) tooLarge(data []byte) bool {
-	return p.maxPacket > 0 && len(data) > p.maxPacket || p.maxSent > 0 && p.sent+len(data) > p.maxSent
+	return (p.maxPacket > 0 && len(data) > p.maxPacket) || (p.maxSent > 0 && p.sent+len(data) > p.maxSent)
 }
 
 // holdLocked queues data that a size or rate limit prevents from being sent now. If the data is too

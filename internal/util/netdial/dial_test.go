@@ -33,7 +33,7 @@ func TestResolver_UsesPreviousResultOnlyWhileSlow(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), step.timeout)
 			ips, err := r.lookUp(ctx, "host", step.maxAge)
 			cancel()
-			if (err != nil) != (step.want == "") || err == nil && ips[0].String() != step.want {
+			if (err != nil) != (step.want == "") || (err == nil && ips[0].String() != step.want) {
 				t.Errorf("step %d: %v, %v", i, ips, err)
 			}
 			time.Sleep(time.Minute)

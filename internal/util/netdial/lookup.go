@@ -92,7 +92,7 @@ func (r *resolver) start(host string) *lookup {
 		ips, err := r.ask(host)
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		if dns, ok := errors.AsType[*net.DNSError](err); err == nil || ok && dns.IsNotFound {
+		if dns, ok := errors.AsType[*net.DNSError](err); err == nil || (ok && dns.IsNotFound) {
 			l.ips, l.found = ips, time.Now()
 		}
 		l.running, l.err = false, err

@@ -100,7 +100,7 @@ func TestDeadAddresses_DoNotDelayALiveOne(t *testing.T) {
 				began := time.Now()
 				got := reach(t.Context(), &h, tc.addresses)
 				took := time.Since(began)
-				if synctest.Wait(); got != tc.want || took > tc.within || h.open.Load() != 0 || tc.dials > 0 && h.dials.Load() != tc.dials {
+				if synctest.Wait(); got != tc.want || took > tc.within || h.open.Load() != 0 || (tc.dials > 0 && h.dials.Load() != tc.dials) {
 					t.Errorf("%s, %.60v: reached %q after %v and %d dials, and left %d connections", name, tc.addresses, got, took, h.dials.Load(), h.open.Load())
 				}
 			})

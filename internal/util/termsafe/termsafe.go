@@ -11,7 +11,7 @@ import (
 
 // IsControl reports whether r can move the cursor, start an escape sequence, break a line or reorder text.
 func IsControl(r rune) bool {
-	return unicode.IsControl(r) || r > unicode.MaxLatin1 && unicode.In(r, unicode.Bidi_Control, unicode.Zl, unicode.Zp)
+	return unicode.IsControl(r) || (r > unicode.MaxLatin1 && unicode.In(r, unicode.Bidi_Control, unicode.Zl, unicode.Zp))
 }
 
 // Append appends text to dst. Control characters become \uXXXX and invalid UTF-8 becomes \xXX. Tabs and line endings (LF
@@ -64,7 +64,7 @@ func completeLength(text []byte) int {
 		if !utf8.RuneStart(text[i]) {
 			continue
 		}
-		if !utf8.FullRune(text[i:]) || text[i] == '\r' && i == len(text)-1 {
+		if !utf8.FullRune(text[i:]) || (text[i] == '\r' && i == len(text)-1) {
 			return i
 		}
 		break

@@ -68,7 +68,7 @@ func ParseTime(text string, now time.Time) (time.Time, error) {
 		return now.Add(-d), err
 	}
 	m := timePattern.FindStringSubmatch(text)
-	if m == nil || m[1] == "" && m[2] == "" || strings.HasPrefix(text, "-") {
+	if m == nil || (m[1] == "" && m[2] == "") || strings.HasPrefix(text, "-") {
 		return now, wrong
 	}
 	zone, err := parseZone(m[3], now)

@@ -19,7 +19,7 @@ func TestParseTime_AcceptsCommonFormats(t *testing.T) {
 		"2025-10-26 02:30": "", "2025-03-30 02:30": "",
 	} {
 		at, err := ParseTime(text, now)
-		if got := at.UTC().Format("01-02 15:04:05.9"); (err != nil) != (want == "") || err == nil && got != want {
+		if got := at.UTC().Format("01-02 15:04:05.9"); (err != nil) != (want == "") || (err == nil && got != want) {
 			t.Errorf("%q is %s, %v; want %q", text, got, err, want)
 		}
 	}

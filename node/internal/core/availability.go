@@ -129,7 +129,7 @@ func (av *Availability) RecordProbe(began time.Time, index uint64, leaderSays st
 func (av *Availability) silentFor(limit time.Duration, now time.Time) bool {
 	av.mu.Lock()
 	defer av.mu.Unlock()
-	av.silent = av.silent || !av.failingSince.IsZero() && now.Sub(av.failingSince) > limit
+	av.silent = av.silent || (!av.failingSince.IsZero() && now.Sub(av.failingSince) > limit)
 	return av.silent
 }
 
@@ -195,7 +195,7 @@ func (av *Availability) Results(now time.Time) Results {
 // for a faulty link.
 func (av *Availability) InTrouble(now time.Time) bool {
 	r := av.Results(now)
-	return r.Failure != nil && (av.cluster.KnowsLeader() || r.failing > av.Cfg.Heartbeat) || r.Behind > av.cluster.RemoteTimeout(2*av.Cfg.Heartbeat, 2)
+	return (r.Failure != nil && (av.cluster.KnowsLeader() || r.failing > av.Cfg.Heartbeat)) || r.Behind > av.cluster.RemoteTimeout(2*av.Cfg.Heartbeat, 2)
 }
 
 // ProblemKind classifies the reasons for which a node can be degraded.
@@ -303,7 +303,7 @@ func (av *Availability) commitStall(links linkmap.Map, r Results) string {
 	commit, term := av.cluster.CommitIndex(), av.cluster.CurrentTerm()
 	for _, id := range links.Voters {
 		held := av.transport.Replication(id)
-		if id == av.ID || held.Term == term && held.Index > commit {
+		if id == av.ID || (held.Term == term && held.Index > commit) {
 			continue
 		}
 		waitedFor = append(waitedFor, av.cluster.NameOf(id))

@@ -22,7 +22,7 @@ func AcquiredLocks(c command.Command) map[string]string {
 		if op.Verb == command.VerbLock {
 			locks[op.Key] = op.Session
 		} else if op.Verb == command.VerbUnlock || op.Verb.Deletes() {
-			maps.DeleteFunc(locks, func(key, _ string) bool { return key == op.Key || op.Verb.IsTree() && strings.HasPrefix(key, op.Key) })
+			maps.DeleteFunc(locks, func(key, _ string) bool { return key == op.Key || (op.Verb.IsTree() && strings.HasPrefix(key, op.Key)) })
 		}
 	}
 	return locks

@@ -81,7 +81,7 @@ func (e *Env) Fail(err error, fatal bool) {
 	e.failMu.Lock()
 	if e.failure == nil {
 		e.failure = err
-		if !fatal && (e.Facts.Superseded.Load() || e.ReadOnly != nil && e.ReadOnly.Replacing) {
+		if !fatal && (e.Facts.Superseded.Load() || (e.ReadOnly != nil && e.ReadOnly.Replacing)) {
 			e.Log.Warn("this learner is replacing its copy of the data", "because", err)
 		} else {
 			e.Log.Error("this node has failed and no longer takes part in the cluster", "error", err)

@@ -140,7 +140,7 @@ func (tr *Transport) Watch(ctx context.Context, id string, _ time.Duration, tell
 
 func (tr *Transport) AwaitReplicated(ctx context.Context, id string, term, index uint64) error {
 	for {
-		if p, scripted := tr.Progress.All()[id]; !scripted || p.Term == term && p.Index >= index {
+		if p, scripted := tr.Progress.All()[id]; !scripted || (p.Term == term && p.Index >= index) {
 			return nil
 		}
 		if err := core.AwaitRetry(ctx); err != nil {

@@ -183,7 +183,7 @@ func (fd *FailureDetector) wakeDetector() {
 // leads, or if its Raft instance has shut down.
 func (fd *FailureDetector) assessLeader() (f LeaderView, why string) {
 	f.Term, _ = fd.observeTerm()
-	if state := fd.cluster.State(); !fd.cluster.Votes() || state != raft.Follower && state != raft.Candidate {
+	if state := fd.cluster.State(); !fd.cluster.Votes() || (state != raft.Follower && state != raft.Candidate) {
 		return f, ""
 	}
 	fd.mu.Lock()

@@ -184,7 +184,7 @@ func (fd *FailureDetector) reserveTerm(id string, f LeaderView) bool {
 	fd.mu.Lock()
 	defer fd.mu.Unlock()
 	now := time.Now()
-	if fd.term != f.Term || fd.reservation.term == f.Term && fd.reservation.to != id && now.Before(fd.reservation.until) {
+	if fd.term != f.Term || (fd.reservation.term == f.Term && fd.reservation.to != id && now.Before(fd.reservation.until)) {
 		return false
 	}
 	fd.reservation = termReservation{term: f.Term, to: id, until: now.Add(silentBeats * fd.Beat())}

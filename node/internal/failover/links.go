@@ -203,7 +203,7 @@ func (lw *LinkWatcher) loggedAsEvent(p peerproto.LinkProbe, now time.Time) bool 
 		other = p.From
 	}
 	heard, up := lw.transport.Link(other).LastContact, now.Sub(lw.cluster.StartTime())
-	if up < lw.Cfg.Heartbeat || heard.IsZero() && up < core.StartupGrace*lw.Cfg.Heartbeat {
+	if up < lw.Cfg.Heartbeat || (heard.IsZero() && up < core.StartupGrace*lw.Cfg.Heartbeat) {
 		return true // one of the two ends was still starting
 	}
 	follows := lw.cluster.Votes() && lw.cluster.KnowsLeader() && !lw.cluster.IsLeader()

@@ -134,14 +134,14 @@ func (wd *Watchdog) checkProgress(term uint64) {
 		// long time, unless it has repeatedly rejected earlier requests. Nor does it count as
 		// stalled while requests to it fail, because restarting the member does not help if
 		// requests are lost.
-		moves := r.Busy && r.Refusals < 3 || r.Failure != ""
+		moves := (r.Busy && r.Refusals < 3) || r.Failure != ""
 		if answers && s.Suffrage == raft.Voter && r.Failure != "" && r.Index <= commit {
 			losing = true
 		}
 		if s.Suffrage == raft.Voter {
 			voters++
 			// Slow or lost requests explain uncommitted entries, but not why the leader rejects new ones.
-			moving = moving || moves && commit < last
+			moving = moving || (moves && commit < last)
 			if answers {
 				answering++
 			}
@@ -179,7 +179,7 @@ func (wd *Watchdog) lostMajority(term, commit uint64) bool {
 	lost := 0
 	for _, id := range links.Voters {
 		r := wd.transport.Replication(id)
-		if _, faulty := links.Fault(wd.ID, id); faulty || r.Failure != "" && (r.Term != term || r.Index <= commit) {
+		if _, faulty := links.Fault(wd.ID, id); faulty || (r.Failure != "" && (r.Term != term || r.Index <= commit)) {
 			lost++
 		}
 	}
@@ -256,7 +256,7 @@ func (wd *Watchdog) stallTimeout() time.Duration { return memberStallHeartbeats 
 func (wd *Watchdog) isResponsive(id string, now time.Time) bool {
 	link := wd.transport.Link(id)
 	r, ok := wd.reports.Get(id)
-	return now.Sub(link.LastContact) < wd.Cfg.Heartbeat+wd.transport.RoundTrip(id) && !link.Paused && (!ok || r.Disk != command.DiskFull && !r.Disk.Down())
+	return now.Sub(link.LastContact) < wd.Cfg.Heartbeat+wd.transport.RoundTrip(id) && !link.Paused && (!ok || (r.Disk != command.DiskFull && !r.Disk.Down()))
 }
 
 // observe records the log position of a member or of the leader, and whether it is stalled there.

@@ -27,7 +27,7 @@ func (m Map) Majority() int { return len(m.Voters)/2 + 1 }
 // Between returns the known probe results for the two directions of the link between a and b.
 func (m Map) Between(a, b string) (found []peerproto.LinkProbe) {
 	for _, p := range m.Probes {
-		if p.From == a && p.To == b || p.From == b && p.To == a {
+		if (p.From == a && p.To == b) || (p.From == b && p.To == a) {
 			found = append(found, p)
 		}
 	}
@@ -68,7 +68,7 @@ func (m Map) Isolated(id string) bool { return m.Reach(id) < m.Majority() }
 func (m Map) verified(a, b string, from, until time.Time) bool {
 	found := m.Between(a, b)
 	return len(found) == 2 && !slices.ContainsFunc(found, func(p peerproto.LinkProbe) bool {
-		return p.State != peerproto.LinkOK || !from.IsZero() && p.Since.After(from) || p.Latest.Before(until)
+		return p.State != peerproto.LinkOK || (!from.IsZero() && p.Since.After(from)) || p.Latest.Before(until)
 	})
 }
 
@@ -145,7 +145,7 @@ func (m Map) SurvivesWithout(gone string) bool {
 // first.
 func (m Map) Faulty(id string) []peerproto.LinkProbe {
 	found := slices.DeleteFunc(slices.Clone(m.Probes), func(p peerproto.LinkProbe) bool {
-		return !p.State.Faulty() || p.From != id && p.To != id
+		return !p.State.Faulty() || (p.From != id && p.To != id)
 	})
 	slices.SortFunc(found, func(a, b peerproto.LinkProbe) int {
 		return cmp.Or(cmp.Compare(severity(b), severity(a)), cmp.Compare(a.From, b.From), cmp.Compare(a.To, b.To))

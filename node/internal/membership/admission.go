@@ -142,7 +142,7 @@ func (ro *Roster) admit(ctx context.Context, j join, cluster command.Cluster, me
 		// The same ID at the same address is the member itself. The same ID at another address
 		// means that the member has moved, or that its data directory was copied. Two processes
 		// with one ID could vote twice, so the old process must be gone.
-		if old.Name != m.Name || old.ID == m.ID && old.RaftAddr == m.RaftAddr {
+		if old.Name != m.Name || (old.ID == m.ID && old.RaftAddr == m.RaftAddr) {
 			continue
 		}
 		if m.ID == ro.ID && j.Incarnation == ro.Cfg.Incarnation { // it will update its own entry

@@ -63,7 +63,7 @@ func (pe *Peers) CopyLoop() {
 // speaksForCluster reports whether the peer's members table overrules this node's. A peer at a new address may be a copy itself.
 func (pe *Peers) speaksForCluster(peer command.Hello) bool {
 	m, listed := pe.cluster.Member(peer.ID)
-	if peer.MayOnlyLearn || listed && (m.RaftAddr != peer.RaftAddr || !m.Role.MayVote()) {
+	if peer.MayOnlyLearn || (listed && (m.RaftAddr != peer.RaftAddr || !m.Role.MayVote())) {
 		return false
 	}
 	applied, _ := pe.state.Applied()

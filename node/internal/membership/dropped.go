@@ -68,7 +68,7 @@ func (pe *Peers) DroppedNames() (names []string) {
 	members := pe.state.Members()
 	for d, span := range calls {
 		// A learner that has fetched a new copy of the data rejoins with another ID.
-		rejoined := func(m command.Member) bool { return m.ID == d.id || m.Name == d.name && m.RaftAddr == d.addr }
+		rejoined := func(m command.Member) bool { return m.ID == d.id || (m.Name == d.name && m.RaftAddr == d.addr) }
 		if !span.expired() && span.last.Sub(span.first) >= droppedGrace && !slices.ContainsFunc(members, rejoined) {
 			names = append(names, d.site+"/"+d.name)
 		}

@@ -121,7 +121,7 @@ func (jn *Joiner) logWaiting(because string) {
 // next. ErrForbidden has the class of a client's error, but AdmitMember also rejects nodes with it.
 func permanent(err error) bool {
 	var refusal interface{ OfPeer() bool }
-	if errors.As(err, &refusal) && refusal.OfPeer() || command.ClassOutdated.Has(err) {
+	if (errors.As(err, &refusal) && refusal.OfPeer()) || command.ClassOutdated.Has(err) {
 		return false
 	}
 	return command.ClassesCannotJoin.Has(err) || errors.Is(err, command.ErrForbidden)
@@ -263,7 +263,7 @@ func (jn *Joiner) askKnownAddresses(ctx context.Context, final func(error) bool)
 func (jn *Joiner) recheckMembership(ctx context.Context) error {
 	since, heard := jn.cluster.LastContact()
 	// After a start, a member hears from the leader almost at once, unless it is paused.
-	if jn.pauser.Paused() || since < time.Second || heard && since < jn.cluster.RemoteTimeout(nodestatus.SilentAfter, 2) {
+	if jn.pauser.Paused() || since < time.Second || (heard && since < jn.cluster.RemoteTimeout(nodestatus.SilentAfter, 2)) {
 		return nil
 	}
 	// Ignore other errors: an unrelated node may have taken over an address.

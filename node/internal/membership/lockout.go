@@ -373,7 +373,7 @@ func planLockout(
 		err = command.ErrNoTarget.With("%s is locked out already, and %s has joined since: to lock out that node too, give its ID", r.Node, targets[0].ID)
 	case l.Node == "" && l.Site == home:
 		err = command.ErrNoTarget.With("%s is the home site: lock out single nodes, or promote another site first", home)
-	case l.Site == "" || len(targets) == 0 && repeated < 0 && !r.Force:
+	case l.Site == "" || (len(targets) == 0 && repeated < 0 && !r.Force):
 		err = command.ErrNoTarget.With("no member or edge matches %q: to lock out a former node, name its site and force the lockout", cmp.Or(r.Node, r.Site))
 	}
 	return l, targets, err

@@ -64,7 +64,7 @@ func (jn *Joiner) isUnproven() bool {
 		return false
 	}
 	defer view.Close()
-	return view.Revision() < command.MinJump && (isNew || leads && view.KVRevision() == 0)
+	return view.Revision() < command.MinJump && (isNew || (leads && view.KVRevision() == 0))
 }
 
 // recordPredecessor makes the evidence outlast a restart, which the other cluster's nodes may not notice in time.

@@ -239,7 +239,7 @@ func rollbackReason(peer command.Hello, seen peerproto.PeerSeen) string {
 // has no configuration until its first state transfer is complete.
 func (pe *Peers) mayReject(id string) bool {
 	s, known := pe.cluster.Server(id)
-	return pe.cluster.Votes() || known && s.Suffrage != raft.Voter
+	return pe.cluster.Votes() || (known && s.Suffrage != raft.Voter)
 }
 
 // Refused records that a peer has rejected this node's handshake, and why. The peer may have seen

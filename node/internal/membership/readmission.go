@@ -183,7 +183,7 @@ func (lo *Lockouts) readmit(
 // explainNoReadmission returns the error for a request that matches no learner or edge among the known nodes.
 func explainNoReadmission(r command.ReadmissionRequest, known []command.Member, locked []command.Lockout) error {
 	i := slices.IndexFunc(known, func(m command.Member) bool {
-		return r.Node == m.Name || r.Node == m.ID || r.Node == "" && r.Site == m.Site
+		return r.Node == m.Name || r.Node == m.ID || (r.Node == "" && r.Site == m.Site)
 	})
 	j := slices.IndexFunc(locked, func(l command.Lockout) bool {
 		named := slices.ContainsFunc(l.Removed, func(id string) bool { return r.Node == id || r.Node == command.NameOfID(id) })

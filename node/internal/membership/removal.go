@@ -65,7 +65,7 @@ func (ro *Roster) remove(ctx context.Context, r removal) error {
 		return err
 	}
 	i := slices.IndexFunc(h.Members, func(m nodestatus.MemberHealth) bool {
-		return r.ID != "" && m.ID == r.ID || r.Address != "" && m.Address == r.Address
+		return (r.ID != "" && m.ID == r.ID) || (r.Address != "" && m.Address == r.Address)
 	})
 	if i < 0 && r.Again {
 		return nil

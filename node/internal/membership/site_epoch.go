@@ -176,7 +176,7 @@ func (pm *Promotion) catchUpWith(ctx context.Context, p epochs.Promotion) error 
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	index, term, err := pm.localLog.LastHeld()
-	if err != nil || index == p.Index && term == p.Term {
+	if err != nil || (index == p.Index && term == p.Term) {
 		return err
 	}
 	for {
@@ -210,7 +210,7 @@ func (pm *Promotion) takeTail(ctx context.Context, p epochs.Promotion) error {
 	if err != nil {
 		return err
 	}
-	if page.First > holds+1 || page.Last < holds+1 && p.Index > holds {
+	if page.First > holds+1 || (page.Last < holds+1 && p.Index > holds) {
 		if err := pm.transfers.RepairFrom(ctx, p.SourceAddr, false); err != nil {
 			return err
 		}
@@ -262,7 +262,7 @@ func (pm *Promotion) checkSource(ctx context.Context, p epochs.Promotion) error 
 		return err
 	}
 	page, err := pm.sourceTail(ctx, p, end.Index)
-	if err == nil && (p.Index < end.Index || len(page.Entries) > 0 && page.Entries[0].Term != end.Term) {
+	if err == nil && (p.Index < end.Index || (len(page.Entries) > 0 && page.Entries[0].Term != end.Term)) {
 		return errSourceConflicts
 	}
 	return err

@@ -36,7 +36,7 @@ func (vf *Verifier) historyInDoubt(leader string) bool {
 	if vf.Cfg.Self.Role != command.RoleLearner {
 		return false
 	}
-	if c := vf.checked.Load(); c != nil && (c.voterStarts == vf.voterStarts.Load() || c.leaderRun != "" && c.leaderRun == vf.Facts.IncarnationOf(leader)) {
+	if c := vf.checked.Load(); c != nil && (c.voterStarts == vf.voterStarts.Load() || (c.leaderRun != "" && c.leaderRun == vf.Facts.IncarnationOf(leader))) {
 		return false
 	}
 	return vf.currentDivergence() == nil && !vf.cluster.Votes()
@@ -92,7 +92,7 @@ func (vf *Verifier) ConnectToVoters() {
 // SharesHistory reports whether this node's state may be taken for the cluster's.
 func (vf *Verifier) SharesHistory(ctx context.Context) bool {
 	leader := vf.cluster.LeaderID()
-	return !vf.historyInDoubt(leader) || leader != "" && vf.checkHistory(ctx, leader) == nil
+	return !vf.historyInDoubt(leader) || (leader != "" && vf.checkHistory(ctx, leader) == nil)
 }
 
 // checkHistory returns nil if nothing shows that the leader lacks this node's revision. It leaves a
@@ -143,7 +143,7 @@ func (vf *Verifier) OfferLineages() {
 		var offers sync.WaitGroup
 		for _, m := range vf.state.Members() {
 			r, reported := vf.reports.Get(m.ID)
-			if m.Role != command.RoleLearner || m.Level < command.LevelFleets || reported && vf.Cfg.Clock.Monotonic()-r.At < offerPeriod {
+			if m.Role != command.RoleLearner || m.Level < command.LevelFleets || (reported && vf.Cfg.Clock.Monotonic()-r.At < offerPeriod) {
 				continue
 			}
 			if link := vf.transport.Link(m.ID); !link.Paused && time.Since(link.LastContact) < offerPeriod {

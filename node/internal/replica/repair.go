@@ -143,7 +143,7 @@ func (rp *Repairer) repairCorruption(ctx context.Context) error {
 			return nil
 		}
 		full = full || rp.transfers.repairFailed(problem)
-		refused = refused || errors.As(problem, new(*command.Error)) && !LinkFailed(problem)
+		refused = refused || (errors.As(problem, new(*command.Error)) && !LinkFailed(problem))
 	}
 	if refused {
 		rp.refusals++

@@ -203,7 +203,7 @@ func (tr *StateTransfer) receive(ctx context.Context, full bool, open opener) (c
 		}
 		// The stream is not breaking, yet its data has been rejected in every attempt.
 		neverAccepted := rejected == transferAttempts-1
-		full = full || corrupt == 2 || begun && (errors.Is(err, command.ErrDiverged) || neverAccepted)
+		full = full || corrupt == 2 || (begun && (errors.Is(err, command.ErrDiverged) || neverAccepted))
 		if ctx.Err() != nil || !begun || tries == transferAttempts || command.ClassesCannotJoin.Has(err) || errors.Is(err, command.ErrNotRepaired) {
 			return command.CatchUp{}, err
 		}
@@ -335,5 +335,5 @@ func (tr *StateTransfer) FetchMissing(ctx context.Context, from string) error {
 // repairFailed reports whether a member responded to a request for the ranges that are corrupt on
 // this node, but could not supply them. err is the result of that request.
 func (tr *StateTransfer) repairFailed(err error) bool {
-	return errors.Is(err, command.ErrNotRepaired) || err == nil && len(tr.state.Corruptions()) > 0
+	return errors.Is(err, command.ErrNotRepaired) || (err == nil && len(tr.state.Corruptions()) > 0)
 }

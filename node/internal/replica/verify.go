@@ -145,7 +145,7 @@ func (vf *Verifier) compare(r core.Report) core.Comparison {
 		return core.Unknown
 	}
 	defer view.Close()
-	if index, revision := view.Applied(), view.Revision(); r.Applied <= index && r.Revision > revision || r.Applied >= index && r.Revision < revision {
+	if index, revision := view.Applied(), view.Revision(); (r.Applied <= index && r.Revision > revision) || (r.Applied >= index && r.Revision < revision) {
 		return core.Differs // the same entries must produce the same revisions
 	}
 	switch recovery.HistoryOf(view).Compare(recovery.LastWrite{Revision: r.Revision, Lineage: hex.EncodeToString(r.Lineage[:])}).Relation {
@@ -198,7 +198,7 @@ func (vf *Verifier) ApplyComparison(r core.Report, v core.Comparison) error {
 		return nil
 	}
 	own, err := vf.state.LineageAsOf(r.Revision)
-	if err == nil && own != r.Lineage || errors.Is(err, command.ErrRevisionNotReached) {
+	if (err == nil && own != r.Lineage) || errors.Is(err, command.ErrRevisionNotReached) {
 		return nil // the state has been replaced since the report
 	}
 	if vf.cluster.IsLeader() {

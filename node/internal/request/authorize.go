@@ -156,7 +156,7 @@ func (az *Authorizer) MayRunJobs(writes bool) bool {
 // votesAtHome reports whether a peer is a voter, or a spare that may become one.
 func (az *Authorizer) votesAtHome(peer command.Hello, home string) bool {
 	m, _ := az.cluster.Member(peer.ID)
-	return !peer.MayOnlyLearn && (m.Role.MayVote() && m.Site == home || az.cluster.IsVoter(peer.ID))
+	return !peer.MayOnlyLearn && ((m.Role.MayVote() && m.Site == home) || az.cluster.IsVoter(peer.ID))
 }
 
 // LeaderRules is like CurrentSiteRules, but returns command.ErrNotLeader unless this node is the

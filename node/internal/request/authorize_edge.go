@@ -168,7 +168,7 @@ func resultForEdge(c command.Command, res command.Result) command.Result {
 // mayReturn reports whether an operation of txn can return rec.
 func mayReturn(txn *command.Txn, rec *command.Record) bool {
 	return slices.ContainsFunc(txn.Ops, func(op command.TxnOp) bool {
-		names := op.Key == rec.Key || op.Verb == command.VerbGetTree && strings.HasPrefix(rec.Key, op.Key)
+		names := op.Key == rec.Key || (op.Verb == command.VerbGetTree && strings.HasPrefix(rec.Key, op.Key))
 		return names && (op.Verb.ReturnsValues() || len(rec.Value) == 0)
 	})
 }

@@ -121,7 +121,7 @@ func (a *admission) reserveRoom() error {
 		return nil
 	}
 	d := a.disk.Disk()
-	if d.Reserve == 0 || w.Adds && d.State == command.DiskFull || core.HasResultOf(a.state, w.Once) {
+	if d.Reserve == 0 || (w.Adds && d.State == command.DiskFull) || core.HasResultOf(a.state, w.Once) {
 		return nil // it takes no space, or is rejected anyway
 	}
 	if w.Once != "" && a.treeKeys == 0 && !a.Deletes.takeResult(a.disk.UsableFree(), d.Reserve) {

@@ -57,7 +57,7 @@ func (a *admission) awaitTurn() error {
 		time.AfterFunc(time.Since(began), func() { heavy.Release(user, 1) })
 	}
 	// On a disk that is low on space, the free space must reflect earlier deletes.
-	if (deletes >= hugeTree || deletes >= largeTree && storage.IsLow(a.disk.Disk())) && a.state.Flush(turn) != nil {
+	if (deletes >= hugeTree || (deletes >= largeTree && storage.IsLow(a.disk.Disk()))) && a.state.Flush(turn) != nil {
 		return errNoTurn
 	}
 	return nil

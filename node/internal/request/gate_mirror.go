@@ -53,7 +53,7 @@ func (wg *WriteGate) recordReleased(id string) error {
 	next.Owner.CA = ""
 	released = append(released[max(0, len(released)+1-command.MaxMirrors):], next)
 	res, err := wg.commitOwn(&command.SettingPut{Name: command.SettingReleasedMirrors, Value: bytesutil.MustJSON(released), CAS: true, Index: at})
-	if err != nil || !res.OK && res.Err == nil {
+	if err != nil || (!res.OK && res.Err == nil) {
 		return command.ErrNotLeader // the release has not been proposed, so it can be retried
 	}
 	return nil

@@ -19,7 +19,7 @@ func (a *admission) enforceLockPause() error {
 	a.replays = false
 	c := a.w.Command
 	conditional, err := a.examineReleases(c)
-	if err != nil || !conditional && !usesLocks(c) {
+	if err != nil || (!conditional && !usesLocks(c)) {
 		return err
 	}
 	clock := a.cluster.Tenure()

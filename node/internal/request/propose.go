@@ -141,7 +141,7 @@ func (pr *Proposer) Propose(ctx context.Context, c command.Command) (command.Res
 // markIfRequired sets res.NeedsJournal if c has written a key that may require journals, or will at its
 // turn in the queue of a lock.
 func (pr *Proposer) markIfRequired(c command.Command, res *command.Result) {
-	res.NeedsJournal = res.NeedsJournal || (res.OK || res.Queued) && pr.journals.MayRequire(c)
+	res.NeedsJournal = res.NeedsJournal || ((res.OK || res.Queued) && pr.journals.MayRequire(c))
 }
 
 // notWritten adds to a command.ErrNoLeader with a known cause that the write had no effect. It
@@ -282,7 +282,7 @@ func (pr *Proposer) commitForwarded(ctx context.Context, from command.Hello, w g
 	}
 	res, err := pr.gate.submit(ctx, w)
 	pr.transport.Hurry(from.ID)
-	if errors.Is(err, command.ErrAnswerTooLarge) || errors.Is(err, command.ErrBusy) && command.TraitsOf(c).FromLearner {
+	if errors.Is(err, command.ErrAnswerTooLarge) || (errors.Is(err, command.ErrBusy) && command.TraitsOf(c).FromLearner) {
 		// Any leader would reject this write. Encode the error as a result, so that even a sender
 		// that does not know the error treats it as final.
 		res, err = command.Result{Err: err}, nil

@@ -95,7 +95,7 @@ func (s *sitePolicyCheck) forbids(c command.Command) (what string, err error) {
 		return s.forbidsDestroy(t.EndsSession)
 	case command.RightMirror:
 		m := &t.SetsMirror.Mirror
-		if m.Forward || !t.SetsMirror.Release && !s.policy.AllowsPrefix(s.site, m.Prefix) {
+		if m.Forward || (!t.SetsMirror.Release && !s.policy.AllowsPrefix(s.site, m.Prefix)) {
 			return fmt.Sprintf("set up this mirror of %q", m.Prefix), nil
 		}
 		return s.forbidsMirror(m.ID)

@@ -133,7 +133,7 @@ func (tk *TaskLeases) GrantLease(id string, c TaskClaim) (lent bool, err error) 
 	if i < 0 {
 		return false, nil
 	}
-	if rules, err := tk.authorizer.CurrentSiteRules(); err != nil || strings.HasPrefix(c.Task, "job/") && rules.Restriction(members[i].Site) != nil {
+	if rules, err := tk.authorizer.CurrentSiteRules(); err != nil || (strings.HasPrefix(c.Task, "job/") && rules.Restriction(members[i].Site) != nil) {
 		return false, err
 	}
 	learns := func(m command.Member) bool { return m.Role != command.RoleVoter }
@@ -168,7 +168,7 @@ func (tk *TaskLeases) GrantLease(id string, c TaskClaim) (lent bool, err error) 
 func (tk *TaskLeases) hasHeldTask(member, prefix string) (held bool) {
 	_ = tk.withLeases(func(_ time.Duration) { // a non-leader has granted no leases
 		for name, l := range tk.leases {
-			held = held || strings.HasPrefix(name, prefix) && l.had[member]
+			held = held || (strings.HasPrefix(name, prefix) && l.had[member])
 		}
 	})
 	return held

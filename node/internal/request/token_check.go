@@ -32,7 +32,7 @@ func (az *Authorizer) AnswerCheckTokens(from command.Hello, req []byte) ([]byte,
 			return nil, command.ErrForbidden.With("%s is not a member", from.Name)
 		}
 	}
-	forwards := isMember && from.Starts == 0 || !isMember && az.cluster.Votes()
+	forwards := (isMember && from.Starts == 0) || (!isMember && az.cluster.Votes())
 	if leader := az.cluster.RaftLeader(); forwards && leader != "" && leader != az.ID {
 		// The caller takes no part in Raft, so the leader may have joined after its last entry.
 		ctx, cancel := context.WithTimeout(az.Ctx, TokenCheckTimeout)

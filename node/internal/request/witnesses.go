@@ -68,7 +68,7 @@ func (wi *WitnessGate) NoteHandshake(peer command.Hello) {
 	}
 	w := &command.Witness{Name: peer.Name, Epoch: peer.Epoch, Revision: peer.Revision}
 	for {
-		if old := wi.PeerAhead.Load(); old != nil && old.Revision >= w.Revision || wi.PeerAhead.CompareAndSwap(old, w) {
+		if old := wi.PeerAhead.Load(); (old != nil && old.Revision >= w.Revision) || wi.PeerAhead.CompareAndSwap(old, w) {
 			return
 		}
 	}

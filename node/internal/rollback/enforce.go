@@ -52,7 +52,7 @@ func keepPolicies(v command.View, w command.Witness, lost []command.LostRecord) 
 	if i := slices.IndexFunc(members, func(m command.Member) bool { return m.Name == w.Name }); i >= 0 && !w.Trusted && !k.OfEdge {
 		k.Site = members[i].Site
 	}
-	if err = cmp.Or(err, membersErr); err != nil || !w.Trusted && !siterules.IsSiteName(k.Site) {
+	if err = cmp.Or(err, membersErr); err != nil || (!w.Trusted && !siterules.IsSiteName(k.Site)) {
 		return nil, err
 	}
 	labels, err := command.ReadLabels(v, k.Site)
@@ -60,7 +60,7 @@ func keepPolicies(v command.View, w command.Witness, lost []command.LostRecord) 
 	for _, r := range lost {
 		var p command.SitePolicy
 		if json.Unmarshal(w.Records.Values[r.Setting], &p) != nil || r.Setting != command.SettingsOfSitePolicies+p.Site ||
-			p.Validate() != nil || k.OfEdge && !siterules.SelectsSite(p.Site, k.Site, labels) {
+			p.Validate() != nil || (k.OfEdge && !siterules.SelectsSite(p.Site, k.Site, labels)) {
 			continue
 		}
 		_, at, readErr := v.Setting(r.Setting)
@@ -79,7 +79,7 @@ func keepPolicies(v command.View, w command.Witness, lost []command.LostRecord) 
 		name = command.SettingsOfSitePolicies + name
 		_, at, readErr := v.Setting(name)
 		err = cmp.Or(err, readErr)
-		return w.Records.Versions[name].Digest == 0 && (k.OfEdge || at > w.Revision || w.Records.After < name && name <= w.Records.Through)
+		return w.Records.Versions[name].Digest == 0 && (k.OfEdge || at > w.Revision || (w.Records.After < name && name <= w.Records.Through))
 	})
 	if put := k.Put(); len(put.Value) <= maxKeptPolicies {
 		return []command.SettingChange{put}, err

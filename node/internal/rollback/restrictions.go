@@ -28,7 +28,7 @@ func (rb *Detector) keepRestrictions(w command.Witness) error {
 	keys, keysErr := lostSubset(v, w, since)
 	raised, raisedErr := raiseMode(v, w, since)
 	v.Close()
-	if err := cmp.Or(modeErr, keysErr, raisedErr); err != nil || mode == nil && keys == nil && raised == nil {
+	if err := cmp.Or(modeErr, keysErr, raisedErr); err != nil || (mode == nil && keys == nil && raised == nil) {
 		return err
 	}
 	if raised != nil {

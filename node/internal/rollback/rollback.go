@@ -153,11 +153,11 @@ func (rb *Detector) lacks(w command.Witness) bool {
 func (rb *Detector) jumpPast(w command.Witness) error {
 	from := rb.state.Revision()
 	after := w.Revision
-	if after > command.MaxAdvance || w.Site != "" && after > maxEdgeRevision {
+	if after > command.MaxAdvance || (w.Site != "" && after > maxEdgeRevision) {
 		after = min(after, from+maxWitnessLead, command.MaxAdvance)
 	}
 	log := rb.Log.With("witness", w.Name[:min(len(w.Name), 128)], "witness-revision", w.Revision, "revision", from)
-	if rb.jumps == maxJumps || rb.jumps < maxJumps && after < w.Revision {
+	if rb.jumps == maxJumps || (rb.jumps < maxJumps && after < w.Revision) {
 		log.Error("a witness of lost revisions exceeds the limits for automatic jumps; if the voters' disks were reverted, run holdfast operator advance-revision --after-rev with its revision")
 	}
 	if rb.jumps >= maxJumps {

@@ -44,7 +44,7 @@ func (cp *Compactor) dropAbandonedRestore(w *stagedWatch, now time.Duration) err
 	if cp.disk.Disk().State == command.DiskFull || cp.disk.QuorumIsFull() {
 		life = stagedTimeoutFull
 	}
-	if id == "" || now-w.changed < life && !cp.restorer.isAbandoned(id) {
+	if id == "" || (now-w.changed < life && !cp.restorer.isAbandoned(id)) {
 		return nil
 	}
 	if err := cp.gate.SubmitOwn(&command.Stage{ID: id}); err != nil {

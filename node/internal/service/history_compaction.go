@@ -69,7 +69,7 @@ func (cp *Compactor) compact(due bool) (did bool, err error) {
 		return false, err
 	}
 	oldest, newest := cp.state.OldestRevision(), cp.state.Revision()
-	if start <= oldest || !due && (start-oldest)*compactionParts < newest-oldest {
+	if start <= oldest || (!due && (start-oldest)*compactionParts < newest-oldest) {
 		return false, nil
 	}
 	_, err = cp.group.Submit(cp.Ctx, groupcommit.Write{Encoded: command.Append(nil, &command.Compact{Revision: start})})

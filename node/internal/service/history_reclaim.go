@@ -71,7 +71,7 @@ func (cp *Compactor) spaceWanted() (want, least uint64) {
 	d := cp.disk.Disk()
 	least = math.MaxUint64
 	consider := func(state command.DiskState, free uint64) {
-		if state == command.DiskFull || free > 0 && free < d.Reserve+d.Reserve/2 { // 0 means not reported
+		if state == command.DiskFull || (free > 0 && free < d.Reserve+d.Reserve/2) { // 0 means not reported
 			recovered := d.Reserve + d.Reserve/8
 			want = max(want, 2*d.Reserve-min(free, 2*d.Reserve))
 			least = min(least, max(recovered-min(free, recovered), d.Reserve/8))

@@ -60,7 +60,7 @@ func (p *preference) pick(now time.Duration, better map[string]int) (id string) 
 		if now-since < p.hold {
 			continue
 		}
-		if id == "" || priority > better[id] || priority == better[id] && candidate < id {
+		if id == "" || priority > better[id] || (priority == better[id] && candidate < id) {
 			id = candidate
 		}
 	}

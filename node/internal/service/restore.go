@@ -195,7 +195,7 @@ func (rs *Restorer) stage(ctx context.Context, id string, snapshotFile io.Reader
 		if errors.Is(err, io.EOF) {
 			break
 		}
-		if size == 0 || err != nil && !errors.Is(err, io.ErrUnexpectedEOF) {
+		if size == 0 || (err != nil && !errors.Is(err, io.ErrUnexpectedEOF)) {
 			cancel(err)
 			break
 		}

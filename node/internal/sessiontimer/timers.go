@@ -274,7 +274,7 @@ func (s *Timers) build() {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.rebuild = s.rebuild || err != nil && s.term == term
+	s.rebuild = s.rebuild || (err != nil && s.term == term)
 	if elected {
 		close(s.inheriting)
 		s.inheriting = nil

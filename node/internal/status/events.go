@@ -257,7 +257,7 @@ func (ev *EventLog) recordSite(site string, members []memberLink, now time.Time)
 		if silence <= m.timeout/2 {
 			return false
 		}
-		lost = lost || silence > m.timeout && !ev.members[m.ID].lost
+		lost = lost || (silence > m.timeout && !ev.members[m.ID].lost)
 		names, shortest = append(names, m.Name), min(shortest, silence)
 	}
 	if lost {

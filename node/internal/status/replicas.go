@@ -125,6 +125,6 @@ func (re *Reporter) warn(warned map[string]bool) {
 				"learner", r.Name, "site", r.Site, "entries", r.Lag.Entries, "used", r.Log.Used,
 				"expected-in", time.Duration(r.Log.ExpiresIn*float64(time.Second)).Round(time.Second))
 		}
-		warned[r.ID] = r.Log.Warning || warned[r.ID] && r.Log.Used > storage.LogRearmFraction
+		warned[r.ID] = r.Log.Warning || (warned[r.ID] && r.Log.Used > storage.LogRearmFraction)
 	}
 }

@@ -291,7 +291,7 @@ func (re *Reporter) viewOf(id string, held uint64) memberView {
 	v.lag.Entries = v.target - min(v.applied, v.target)
 	v.lag.Bytes = re.logs.Bytes(v.applied, v.target)
 	v.lag.Stalled = re.watchdog.Stalled(id).Seconds()
-	if v.lag.Entries == 0 || !v.silent && !v.link.Paused {
+	if v.lag.Entries == 0 || (!v.silent && !v.link.Paused) {
 		v.lag.ETA = re.catchUpSeconds(v.link, v.report.PerSecond, v.applied, v.target)
 	}
 	return v

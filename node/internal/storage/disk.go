@@ -302,7 +302,7 @@ func (dm *DiskMonitor) BetterDiskVoter(d nodestatus.Disk) string {
 		r, ok := dm.reports.Get(id)
 		// Writes are blocked while the target catches up, which is acceptable only if this disk is
 		// full.
-		if !ok || !dm.reports.CaughtUp(id) || r.Trails && d.State != command.DiskFull {
+		if !ok || !dm.reports.CaughtUp(id) || (r.Trails && d.State != command.DiskFull) {
 			continue
 		}
 		latency := time.Duration(r.DiskLatencyMS) * time.Millisecond
@@ -367,7 +367,7 @@ func (dm *DiskMonitor) CheckWrite(w groupcommit.Write) error {
 	switch d := dm.Device.Look(); {
 	case d.State.Down():
 		return command.ErrNotLeader.With("its disk is %s", d.State)
-	case !w.Adds || d.State != command.DiskFull && !dm.lastQuorumFull.Load() || core.HasResultOf(dm.state, w.Once):
+	case !w.Adds || (d.State != command.DiskFull && !dm.lastQuorumFull.Load()) || core.HasResultOf(dm.state, w.Once):
 		return nil
 	case d.State != command.DiskFull:
 		return command.ErrDiskFull.With("too few voters have more than the reserved %d MiB of free space (--disk-reserve)", d.Reserve>>20)

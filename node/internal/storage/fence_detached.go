@@ -52,7 +52,7 @@ func (fc *Fence) ReportDetached(ctx context.Context, r core.Report) error {
 // NewHomeAddresses returns where a learner may reach a promoted site that it cannot follow, because it
 // is fenced or read-only. It omits the members at other sites, which must not decide about tokens.
 func (fc *Fence) NewHomeAddresses() []string {
-	if fc.Cfg.Self.Role != command.RoleLearner || fc.ReadOnly == nil && fc.Facts.FencedOff() == nil {
+	if fc.Cfg.Self.Role != command.RoleLearner || (fc.ReadOnly == nil && fc.Facts.FencedOff() == nil) {
 		return nil
 	}
 	cluster, members, err := fc.cluster.ClusterTable()

@@ -132,7 +132,7 @@ func (s snapshotSink) Write(b []byte) (int, error) {
 			raft.ErrNothingNewToSnapshot, s.index, committed)
 	}
 	term, last := s.guard.cluster.LastEntry()
-	s.guard.cutsLog.Store(last > s.index || last == s.index && term != s.term)
+	s.guard.cutsLog.Store(last > s.index || (last == s.index && term != s.term))
 	return s.SnapshotSink.Write(b)
 }
 
@@ -187,7 +187,7 @@ func (sg *StateGuard) WriteSnapshot(ctx context.Context, begin func(revision uin
 
 // StateError returns the reason why this node's state must not be read, or nil.
 func (sg *StateGuard) StateError() error {
-	if err := sg.Facts.FencedOff(); errors.Is(err, command.ErrAhead) && !sg.Facts.Superseded.Load() || errors.Is(err, command.ErrNotReady) {
+	if err := sg.Facts.FencedOff(); (errors.Is(err, command.ErrAhead) && !sg.Facts.Superseded.Load()) || errors.Is(err, command.ErrNotReady) {
 		return err
 	}
 	if at := sg.Facts.Diverged(); at != 0 {

@@ -104,7 +104,7 @@ func (jr *JournalTracker) RecordAck(ctx context.Context, a NamedAck) (wanted uin
 	}
 	if err := jr.withAck(a.Name, func(j *journalAck) {
 		j.JournalAck, j.heard = a.Ack, jr.Cfg.Clock.Monotonic()
-		if claimed > j.claimed || j.Durable.Revision > 0 && j.Problem == "" {
+		if claimed > j.claimed || (j.Durable.Revision > 0 && j.Problem == "") {
 			j.worked = j.heard
 		}
 		j.claimed = claimed

@@ -112,7 +112,7 @@ func (r *retention) perSecond(now time.Duration, last uint64) float64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for i := len(r.marks) - 1; i >= 0; i-- {
-		if dt := now - r.marks[i].at; dt >= recent || i == 0 && dt > 0 {
+		if dt := now - r.marks[i].at; dt >= recent || (i == 0 && dt > 0) {
 			return float64(last-min(r.marks[i].last, last)) / dt.Seconds()
 		}
 	}

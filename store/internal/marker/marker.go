@@ -209,7 +209,7 @@ const wallSyncPeriod = 25 * time.Second
 func (m *File) SyncDue() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.urgent || m.dirty && time.Since(m.synced) >= wallSyncPeriod
+	return m.urgent || (m.dirty && time.Since(m.synced) >= wallSyncPeriod)
 }
 
 // Sync makes the earlier writes durable. It does not block concurrent writes.

@@ -63,7 +63,7 @@ func TestSyncDue_DefersOnlyALaterWallTime(t *testing.T) {
 		}
 		defer m.Abandon()
 		check := func(what string, err error, want bool) {
-			if got := m.SyncDue(); err != nil || got != want || got && m.Sync() != nil {
+			if got := m.SyncDue(); err != nil || got != want || (got && m.Sync() != nil) {
 				t.Fatalf("after %s, a sync is due: %v, want %v; error %v", what, got, want, err)
 			}
 		}

@@ -248,7 +248,7 @@ func ReadChecksumFile(path string) (k SavedChecksums, err error) {
 		}
 		record := rest[sumsHead : sumsHead+n]
 		tx := binary.BigEndian.Uint64(record)
-		if bytesutil.CRC32C(0, record) != binary.BigEndian.Uint32(rest[4:]) || k.Size > 0 && tx != k.TxID+1 {
+		if bytesutil.CRC32C(0, record) != binary.BigEndian.Uint32(rest[4:]) || (k.Size > 0 && tx != k.TxID+1) {
 			break
 		}
 		former, runs := uint64(binary.BigEndian.Uint32(record[16:])), record[sumsFixed:]

@@ -45,7 +45,7 @@ func (r *ReadAhead) Note(record []byte) {
 // prefetches the remaining leaves of the current branch, once for each branch.
 func (c *pageCursor) readAhead() {
 	branch := &c.Levels[len(c.Levels)-2]
-	if c.leaves++; c.leaves == longScanLeaves || c.leaves > longScanLeaves && branch.At == 0 {
+	if c.leaves++; c.leaves == longScanLeaves || (c.leaves > longScanLeaves && branch.At == 0) {
 		c.view.prefetch(appendChildren(nil, branch, branch.At+1, branch.Count))
 	}
 }

@@ -91,7 +91,7 @@ func (v *View) rebuildBranch(m *boltfile.Meta, id uint64) []byte {
 			return nil
 		}
 	}
-	if verified || c.consistent && slices.Equal(c.corrupt, span) {
+	if verified || (c.consistent && slices.Equal(c.corrupt, span)) {
 		return page
 	}
 	return nil

@@ -25,7 +25,7 @@ func Salvage(path string, tx *bbolt.Tx, isIntact func(key, value []byte) bool) *
 	}
 	// A transaction overwrites no page of the one before it, so its checksums serve for both.
 	k, _ := ReadChecksumFile(path + ChecksumSuffix) // without the file, each page gets a checksum from its first reader
-	if k.last == m.Sum || k.TxID == m.TxID+1 && len(k.former) > 0 && k.former[len(k.former)-1] == m.Sum {
+	if k.last == m.Sum || (k.TxID == m.TxID+1 && len(k.former) > 0 && k.former[len(k.former)-1] == m.Sum) {
 		copy(t.sums, k.sums)
 	}
 	s.table.Store(t)

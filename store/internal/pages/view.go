@@ -90,7 +90,7 @@ func (v *View) check(id uint64) error {
 		}
 		page := v.data[from : from+v.size]
 		ok, known := v.sums.matches(v.TxID, id+i, page)
-		if !ok || i == 0 && boltfile.ByteOrder.Uint64(page) != id {
+		if !ok || (i == 0 && boltfile.ByteOrder.Uint64(page) != id) {
 			return v.corrupt(id+i, "does not match its checksum")
 		}
 		n, complete = v.span(id), complete && known
@@ -110,7 +110,7 @@ func (v *View) corrupt(id uint64, problem string) error {
 func (v *View) isSinglePage(id uint64) bool {
 	next := id + 1
 	return next*v.size == uint64(len(v.data)) || !v.sums.table.Load().used.has(next) ||
-		boltfile.ByteOrder.Uint64(v.data[next*v.size:]) == next && v.check(next) == nil
+		(boltfile.ByteOrder.Uint64(v.data[next*v.size:]) == next && v.check(next) == nil)
 }
 
 // header returns the meta page of the view's transaction. ok is false if a later transaction has

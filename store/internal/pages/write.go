@@ -105,7 +105,7 @@ func (t *WriteTable) ClearCorruptLeaves(file *os.File, from, to, least []byte) (
 			return nil, err
 		case to != nil && bytes.Compare(bad.From, to) >= 0:
 			return marks, nil
-		case bytes.Compare(bad.From, from) < 0 || to != nil && (bad.To == nil || bytes.Compare(bad.To, to) > 0):
+		case bytes.Compare(bad.From, from) < 0 || (to != nil && (bad.To == nil || bytes.Compare(bad.To, to) > 0)):
 			return nil, command.ErrNotRepaired // the leaf covers more keys than the repair
 		case bytes.Compare(bad.From, least) < 0:
 			return nil, command.ErrNotRepaired
@@ -118,7 +118,7 @@ func (t *WriteTable) ClearCorruptLeaves(file *os.File, from, to, least []byte) (
 			continue
 		}
 		_, key = boltfile.Bounds(c.Levels)
-		if key == nil || bytes.Compare(key, from) < 0 || to != nil && bytes.Compare(key, to) >= 0 {
+		if key == nil || bytes.Compare(key, from) < 0 || (to != nil && bytes.Compare(key, to) >= 0) {
 			return marks, nil
 		}
 	}

@@ -167,7 +167,7 @@ func (s Scrub) scrubCount() error {
 // point may have been dropped already.
 func checkPointer(t *statefile.Tx, key, pointer []byte, deleted bool, oldest uint64) error {
 	p, err := schema.DecodePointer(key, pointer)
-	if err != nil || deleted && p.At.Rev < oldest {
+	if err != nil || (deleted && p.At.Rev < oldest) {
 		return err
 	}
 	at := p.At

@@ -24,7 +24,7 @@ const PositionSize = 8 + 4
 
 // Less reports whether p is earlier in the history than o.
 func (p Position) Less(o Position) bool {
-	return p.Rev < o.Rev || p.Rev == o.Rev && p.K < o.K
+	return p.Rev < o.Rev || (p.Rev == o.Rev && p.K < o.K)
 }
 
 // IsZero reports whether p refers to no change.
@@ -274,7 +274,7 @@ func (c *Change) DecodeUnverified(at Position, enc []byte) error {
 	switch {
 	case f.Failed() || len(f.Left) > 0:
 		return command.ErrCorrupt.With("invalid fields in revision %d.%d", at.Rev, at.K)
-	case op != opSet && op != opDelete || c.Table > TableCluster:
+	case (op != opSet && op != opDelete) || c.Table > TableCluster:
 		return command.ErrCorrupt.With("kind %#x of revision %d.%d is not known", kind, at.Rev, at.K)
 	}
 	return nil

@@ -238,7 +238,7 @@ func (s *stateCheck) history(tx *bbolt.Tx) error {
 // history that must have no gaps. That part ends at the state's revision, and starts at the
 // compaction point or, if older history has not been backfilled yet, at schema.Local.Floor.
 func (s *stateCheck) link(at schema.Position, enc []byte, c *schema.Change, ok bool) {
-	starts := s.next.K > 0 && at == schema.Position{Rev: s.m.NextRevision(s.next.Rev)} || s.next.K == 0 && at == s.next
+	starts := (s.next.K > 0 && at == schema.Position{Rev: s.m.NextRevision(s.next.Rev)}) || (s.next.K == 0 && at == s.next)
 	if !starts && at != s.next {
 		s.bad(schema.BucketHistory, revisionText(s.next), "it is missing; history continues at revision %d.%d", at.Rev, at.K)
 		s.open.bad = true
@@ -481,7 +481,7 @@ func (s *stateCheck) compare(tx *bbolt.Tx) error {
 
 func (s *stateCheck) row(what string, at schema.Position, of schema.Table, id string) {
 	var c schema.Change
-	if enc := s.change(at); enc == nil || c.Decode(at, enc, "") == nil && (c.Table != of || c.Rec.Key != id) {
+	if enc := s.change(at); enc == nil || (c.Decode(at, enc, "") == nil && (c.Table != of || c.Rec.Key != id)) {
 		s.bad(schema.BucketMeta, what+" "+id, "revision %d.%d is not its last change", at.Rev, at.K)
 	}
 }

@@ -193,7 +193,7 @@ func (b *Builder) History(page []byte) error {
 			side = transfer.StageRounds
 		}
 		switch {
-		case at.Less(next) || side < stage || n > 0 && side != stage:
+		case at.Less(next) || side < stage || (n > 0 && side != stage):
 			return command.ErrCorrupt.With("revision %d.%d comes after the place it belongs to", at.Rev, at.K)
 		case at.K == 0 && len(enc) < 4+len(b.Lineage):
 			return command.ErrCorrupt.With("fields of revision %d.%d", at.Rev, at.K)

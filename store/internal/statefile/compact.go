@@ -19,7 +19,7 @@ const (
 // limit bytes. It returns the total size of the examined records, as ChangeMemory counts it.
 func (f *File) Compact(target uint64, limit int) (examined int64, err error) {
 	err = f.Update(func(tx *WriteTx, l *schema.Local) error {
-		if l.NextRev > l.Target && target > l.Target || l.Target == 0 {
+		if (l.NextRev > l.Target && target > l.Target) || l.Target == 0 {
 			// Start at the revision that was the previous compaction point. The last compaction
 			// kept that revision's records, and they may be obsolete now.
 			l.Target, l.NextRev, l.NextK = target, l.Target, 0

@@ -35,7 +35,7 @@ func (c *Continuity) Advance(at schema.Position, oldest uint64) error {
 	was := *c
 	c.at, c.known = at, at.Rev >= oldest
 	switch {
-	case !was.known || was.at.Rev < oldest && at.Rev <= oldest:
+	case !was.known || (was.at.Rev < oldest && at.Rev <= oldest):
 	case at == schema.Position{Rev: was.at.Rev, K: was.at.K + 1}, at == schema.Position{Rev: was.at.Rev + 1, K: 0}:
 	case at.K == 0 && command.IsJump(was.at.Rev, at.Rev):
 	default:

@@ -139,14 +139,14 @@ func (r *CorruptRange) before(o *CorruptRange) bool {
 
 func (r *CorruptRange) covers(o *CorruptRange) bool {
 	return r.Table == o.Table && bytes.Compare(r.From, o.From) <= 0 &&
-		(r.To == nil || o.To != nil && bytes.Compare(o.To, r.To) <= 0)
+		(r.To == nil || (o.To != nil && bytes.Compare(o.To, r.To) <= 0))
 }
 
 func (r *CorruptRange) widen(o *CorruptRange) {
 	if bytes.Compare(o.From, r.From) < 0 {
 		r.From = o.From
 	}
-	if o.To == nil || r.To != nil && bytes.Compare(r.To, o.To) < 0 {
+	if o.To == nil || (r.To != nil && bytes.Compare(r.To, o.To) < 0) {
 		r.To = o.To
 	}
 	if o.found.Before(r.found) {

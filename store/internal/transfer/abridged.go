@@ -163,7 +163,7 @@ func (m *PageMismatch) Unwrap() error {
 
 // add notes a record that was left out.
 func (m *PageMismatch) add(at schema.Position, unreadable bool) {
-	if m.First.IsZero() || unreadable && !m.Unreadable {
+	if m.First.IsZero() || (unreadable && !m.Unreadable) {
 		m.First, m.Unreadable = at, unreadable
 	}
 	if unreadable == m.Unreadable {

@@ -97,7 +97,7 @@ To let them start while their site is cut off, give them that file as
 					t.AccessorID, sink, t.ExpirationTime.Local().Format(time.DateTime))
 			}
 			life, err := login()
-			if !renew || err != nil && !cliutil.IsUnavailable(err) {
+			if !renew || (err != nil && !cliutil.IsUnavailable(err)) {
 				return err
 			}
 			keepLoggedIn(cmd, life, login)

@@ -26,7 +26,7 @@ func (f *agentFlags) chooseAddresses(cmd *cobra.Command) {
 	}
 	overridden := func(name string) bool {
 		_, inEnvironment := os.LookupEnv(cliutil.EnvName(name))
-		return inEnvironment || cmd.Flags().Changed(name) && !cliutil.SetByFile(cmd, name)
+		return inEnvironment || (cmd.Flags().Changed(name) && !cliutil.SetByFile(cmd, name))
 	}
 	followsFile := f.requireTLS && !overridden("http")
 	if !followsFile && !overridden("http") {

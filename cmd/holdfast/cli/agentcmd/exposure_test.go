@@ -25,7 +25,7 @@ func TestAgent_ReportsOpenPorts(t *testing.T) {
 			t.Errorf("%s: got warnings %q and error %v, want a warning with %q", flags, got, err, want)
 		}
 		_, _, err = ReadConfig(t.Context(), append(args, "--require-tls"))
-		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s --require-tls: got %v, want an error with %q", flags, err, want)
 		}
 	}

@@ -58,7 +58,7 @@ func TestValueTraffic_ReportsEndOfBurstOnce(t *testing.T) {
 func TestGarbagePercent_AllowsMinimumGarbage(t *testing.T) {
 	for live := uint64(1 << 20); live < 1<<30; live += live / 3 {
 		garbage := live * uint64(garbagePercent(live)) / 100
-		if garbage < live || live >= 4<<20 && garbage < minGarbage || garbage > max(live, 2*minGarbage) {
+		if garbage < live || (live >= 4<<20 && garbage < minGarbage) || garbage > max(live, 2*minGarbage) {
 			t.Errorf("%d MiB in use: %d MiB of garbage", live>>20, garbage>>20)
 		}
 	}

@@ -117,7 +117,7 @@ func ReportFailure(err error) error {
 	err = disk.ExplainSandbox(err)
 	notify("STATUS=" + cliutil.Explain(err))
 	dir, ofDir := errors.AsType[*datadir.Error](err)
-	if ofDir && dir.Permanent || errors.Is(err, command.ErrRemoved) || errors.As(err, new(node.CopyError)) {
+	if (ofDir && dir.Permanent) || errors.Is(err, command.ErrRemoved) || errors.As(err, new(node.CopyError)) {
 		return cliutil.WithStatus(exitPermanent, err)
 	}
 	return err

@@ -22,7 +22,7 @@ func (c *Config) checkTLS(mode string) error {
 	case t.Mode == agent.TLSAuto && c.BootstrapExpect > 0 && t.SecretFile == "" && t.Secret == "":
 		return problem.New("create one with holdfast operator tls-secret, and copy it to every voter",
 			"the first voters need the cluster secret, in --tls-secret-file or %s", nodeflags.SecretVariable)
-	case t.Lifetime != pki.Lifetime && (t.Mode != agent.TLSAuto || t.SecretFile == "" && t.Secret == ""):
+	case t.Lifetime != pki.Lifetime && (t.Mode != agent.TLSAuto || (t.SecretFile == "" && t.Secret == "")):
 		return problem.New("set it on the voters, with --tls auto",
 			"--tls-cert-lifetime applies only to a node that issues certificates with the cluster secret")
 	}

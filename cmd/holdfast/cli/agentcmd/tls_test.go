@@ -23,7 +23,7 @@ func TestCommand_ChecksTheClusterSecretAndTheLifetime(t *testing.T) {
 		cmd.SetOut(io.Discard)
 		cmd.SetErr(io.Discard)
 		cmd.SetArgs(strings.Fields("--node a --site shop --join n1:8300 --tls auto --data-dir " + t.TempDir() + " " + flags))
-		if err := cmd.Execute(); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if err := cmd.Execute(); (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: got %v, want %q", flags, err, want)
 		}
 	}

@@ -251,7 +251,7 @@ func (c *Config) checkAddresses() error {
 // plain HTTP port to the HTTPS port.
 func (c *Config) ClientAddress() string {
 	address, scheme := c.HTTP, ""
-	if address == "" || strings.HasPrefix(address, cliutil.UnixScheme) && c.HTTPS != "" {
+	if address == "" || (strings.HasPrefix(address, cliutil.UnixScheme) && c.HTTPS != "") {
 		address, scheme = c.HTTPS, "https://"
 	}
 	if strings.HasPrefix(address, cliutil.UnixScheme) {

@@ -46,7 +46,7 @@ const reportLimit = 3 * time.Second
 func awaitBackup(ctx context.Context, c *client.Client, limit time.Duration, done func(b *command.Backup, waited time.Duration) bool) (command.Backup, error) {
 	for began := time.Now(); ; {
 		b, err := c.Backup(ctx)
-		if waited := time.Since(began); err != nil || waited >= limit || b.Settings == nil && len(b.UnrecordedMoves) == 0 || done(&b, waited) {
+		if waited := time.Since(began); err != nil || waited >= limit || (b.Settings == nil && len(b.UnrecordedMoves) == 0) || done(&b, waited) {
 			return b, err
 		}
 		if !retry.Sleep(ctx, 200*time.Millisecond) {
@@ -173,7 +173,7 @@ func storeBackup(cmd *cobra.Command, c *client.Client, s *command.BackupSettings
 	if err != nil {
 		return err
 	}
-	if fs := cmd.Flags(); len(s.Recipients) == 0 && (fs.Changed("recipient") || fs.Changed("identity-file") && s.IdentityFile != "") {
+	if fs := cmd.Flags(); len(s.Recipients) == 0 && (fs.Changed("recipient") || (fs.Changed("identity-file") && s.IdentityFile != "")) {
 		plan.Add(command.Effect{Kind: command.EffectWeakenBackup, Summary: "the backup is not encrypted, because it has no --recipient"})
 	}
 	var action string

@@ -90,7 +90,7 @@ func (f *JournalFlags) addRecipients(cmd *cobra.Command) {
 // IsSnapshotFile reports whether the location is a file or standard input, and so not a journal.
 func (f *JournalFlags) IsSnapshotFile() bool {
 	info, err := os.Stat(f.Location)
-	return f.Location == "-" || err == nil && !info.IsDir()
+	return f.Location == "-" || (err == nil && !info.IsDir())
 }
 
 func (f *JournalFlags) locate() (journal.Store, error) {

@@ -57,7 +57,7 @@ func explainBackupChange(cmd *cobra.Command, before, after *command.Backup) {
 	case was == nil || is == nil:
 	case before.Check != nil && after.Check != nil && before.Check.Time.Equal(after.Check.Time):
 		fmt.Fprintln(cmd.ErrOrStderr(), "note: the settings are unchanged, so no new check has run; to check the files now, run holdfast backup journal verify LOCATION")
-	case len(is.Recipients) == 0 || len(was.Recipients) > 0 && !keepsUnencrypted(before) || keepsUnencrypted(after):
+	case len(is.Recipients) == 0 || (len(was.Recipients) > 0 && !keepsUnencrypted(before)) || keepsUnencrypted(after):
 	case was.To != is.To:
 		cliutil.Warner(cmd)(fmt.Sprintf("the unencrypted files in %s no longer expire; delete them once you do not need their points in time", was.To))
 	case after.Check == nil:

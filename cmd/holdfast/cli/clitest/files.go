@@ -57,7 +57,7 @@ func SaveByRename(t *testing.T, path, text string) {
 // EditFile writes a file in place, or removes it if text is empty.
 func EditFile(t *testing.T, path, text string) {
 	t.Helper()
-	if os.WriteFile(path, []byte(text), 0o600) != nil || text == "" && os.Remove(path) != nil {
+	if os.WriteFile(path, []byte(text), 0o600) != nil || (text == "" && os.Remove(path) != nil) {
 		t.Fatal("cannot edit", path)
 	}
 }

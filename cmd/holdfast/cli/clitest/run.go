@@ -38,7 +38,7 @@ func RunWith(t *testing.T, run agentcmd.Runner, stdin string, args ...string) Re
 // WantError checks that the command failed with exactly one line, which contains all of parts.
 func (r Result) WantError(t *testing.T, parts ...string) {
 	t.Helper()
-	if r.Status != 1 && r.Status != cliutil.ExitUnavailable || r.Out != "" {
+	if (r.Status != 1 && r.Status != cliutil.ExitUnavailable) || r.Out != "" {
 		t.Errorf("status %d, output %q, errors %q", r.Status, r.Out, r.Err)
 	}
 	line, rest, _ := strings.Cut(r.Err, "\n")

@@ -166,7 +166,7 @@ func (f *Conn) Authenticates() bool {
 // SecretOrLogin is like Secret, but logs in once if the flags ask for a login. It is for callers that
 // do not send their requests through Open's client.
 func (f *Conn) SecretOrLogin() (string, error) {
-	if token, err := f.Secret(); token != "" || err != nil || f.AuthMethod == "" && f.BearerTokenFile == "" {
+	if token, err := f.Secret(); token != "" || err != nil || (f.AuthMethod == "" && f.BearerTokenFile == "") {
 		return token, err
 	}
 	c, err := f.Open()

@@ -112,7 +112,7 @@ func writeOutput(cmd *cobra.Command, path string, o atomicfile.Options, keepPubl
 		return stdout, problem.New("name a file, or - for standard output", "the file name is empty")
 	}
 	there, err := os.Stat(path)
-	if err != nil || there.IsDir() || there.Mode().IsRegular() && !descriptorPath.MatchString(path) {
+	if err != nil || there.IsDir() || (there.Mode().IsRegular() && !descriptorPath.MatchString(path)) {
 		return stdout, replaceFile(path, o, write, func(hazard string) error { return keepFile(cmd, hazard, overwriteRemedy) })
 	}
 	if out, ok := termsafe.Unwrap(stdout).(*os.File); ok {

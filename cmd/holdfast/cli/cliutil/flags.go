@@ -107,7 +107,7 @@ func UnknownFlag(cmd *cobra.Command, name string, long bool) error {
 		remedy = "usage: " + cmd.UseLine()
 	case name == "detailed" && cmd.CommandPath() == "holdfast kv get":
 		remedy = "use --json to see the key's revision (ModifyIndex), flags and session"
-	case !long && (slices.Contains(known, name) || cmd.Flag(name) != nil || name == "help" || name == "version" && !cmd.HasParent()):
+	case !long && (slices.Contains(known, name) || cmd.Flag(name) != nil || name == "help" || (name == "version" && !cmd.HasParent())):
 		remedy = "write --" + name + ", with two dashes"
 	default:
 		remedy = DidYouMean(name, known, "--", remedy)

@@ -151,12 +151,12 @@ func (h *Home) Withholds(ctx context.Context, address string) *Remote {
 	for _, site := range h.sites {
 		for _, s := range site.Servers {
 			r.Promoted = r.Promoted && !(s.Voter && s.Address == r.Follows)
-			if s.ID == r.ID || s.Name == r.ID || r.ID == "" && !site.Home && complete(s.HTTP) == complete(address) {
+			if s.ID == r.ID || s.Name == r.ID || (r.ID == "" && !site.Home && complete(s.HTTP) == complete(address)) {
 				r.Server = s
 			}
 		}
 	}
-	if r.ID == "" && r.Err == nil || r.Promoted && !h.KnownLeader {
+	if (r.ID == "" && r.Err == nil) || (r.Promoted && !h.KnownLeader) {
 		return nil
 	}
 	return &r

@@ -164,7 +164,7 @@ func CheckReplaceable(path string) error {
 // whether an earlier run wrote it, and whether that result is certain.
 func CheckStrayFile(cmd *cobra.Command, path string, next []byte, wasPulled func() (pulled, known bool)) error {
 	kind := recognizeFile(path)
-	if kind == nil || kind == recognize(next) && !kind.irreplaceable {
+	if kind == nil || (kind == recognize(next) && !kind.irreplaceable) {
 		return nil
 	}
 	pulled, known := wasPulled()
@@ -172,7 +172,7 @@ func CheckStrayFile(cmd *cobra.Command, path string, next []byte, wasPulled func
 		return nil
 	}
 	hazard := path + " looks like " + kind.name
-	if kind.token || kind.mayBeValue(path) || !known && !kind.irreplaceable {
+	if kind.token || kind.mayBeValue(path) || (!known && !kind.irreplaceable) {
 		return keepFile(cmd, hazard, "keep such a file outside the directory, or skip it with --exclude")
 	}
 	return problem.New("keep such a file outside the directory, or skip it with --exclude", "%s", hazard)

@@ -74,7 +74,7 @@ func (c Cluster) diagnoseHomes(r *report, listed []command.Condition) []command.
 			theirs = n
 		}
 	}
-	if ours.leader == "" || theirs.leader == "" || theirs.ClusterID != "" && theirs.ClusterID != cmp.Or(ours.ClusterID, theirs.ClusterID) {
+	if ours.leader == "" || theirs.leader == "" || (theirs.ClusterID != "" && theirs.ClusterID != cmp.Or(ours.ClusterID, theirs.ClusterID)) {
 		return listed
 	}
 	r.add(twoHomes, condition.Cluster.Name, "%s writes through the leader at %s, and %s through the one at %s",

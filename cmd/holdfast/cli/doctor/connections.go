@@ -24,10 +24,10 @@ func (c Cluster) diagnoseConnections(r *report, listed []command.Condition) {
 	for _, n := range c.Nodes {
 		name := cmp.Or(n.Name, n.Address)
 		own := slices.DeleteFunc(slices.Clone(listed), func(l command.Condition) bool {
-			return l.Severity == note || l.Node != name && l.Subject != n.site
+			return l.Severity == note || (l.Node != name && l.Subject != n.site)
 		})
 		switch {
-		case n.silent && (votersDown && c.mayVote(n) || c.isListedAsDown(listed, name)):
+		case n.silent && ((votersDown && c.mayVote(n)) || c.isListedAsDown(listed, name)):
 		case n.silent && n.Name == "" && recovered: // admin.env still lists the lost voters
 			r.add(unusedAddress, name, "%s", n.Unexamined)
 		case errors.Is(n.err, command.ErrForbidden):
@@ -37,7 +37,7 @@ func (c Cluster) diagnoseConnections(r *report, listed []command.Condition) {
 			k.Remedy = cmp.Or(connectionRemedy(n.err), k.Remedy)
 			r.add(k, name, "%s", n.Unexamined)
 		}
-		if n.NotReady != "" && (n.Unexamined != "" || len(own) == 0 && !noQuorum) {
+		if n.NotReady != "" && (n.Unexamined != "" || (len(own) == 0 && !noQuorum)) {
 			// A node without data cannot check tokens, so only its /readyz responds.
 			k := notServing
 			if known := condition.OfOlderNode(condition.Named(name), "", n.NotReady); len(known) > 0 {
@@ -62,7 +62,7 @@ func (c Cluster) isListedAsDown(listed []command.Condition, name string) bool {
 		return slices.ContainsFunc(s.Servers, func(m command.Server) bool { return m.Name == name })
 	})
 	return slices.ContainsFunc(listed, func(l command.Condition) bool {
-		return l.Node == name && condition.IsUnreachable(l) || site >= 0 && l.Site == c.Sites[site].Name && condition.SiteUnreachable.Is(l)
+		return (l.Node == name && condition.IsUnreachable(l)) || (site >= 0 && l.Site == c.Sites[site].Name && condition.SiteUnreachable.Is(l))
 	})
 }
 

@@ -253,7 +253,7 @@ func (n *Node) fetch(ctx context.Context, dial Dial, withholds Withholds, timeou
 // isTLSRejection reports whether a server responded, but one side did not accept the other's certificate.
 func isTLSRejection(err error) bool {
 	op, ok := errors.AsType[*net.OpError](err)
-	return ok && op.Op == "remote error" || errors.As(err, new(*tls.CertificateVerificationError))
+	return (ok && op.Op == "remote error") || errors.As(err, new(*tls.CertificateVerificationError))
 }
 
 // fetchRelayed gets a remote member's status and metrics through a voter. They are left out, without an error, if

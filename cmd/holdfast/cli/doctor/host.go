@@ -186,5 +186,5 @@ func (h Host) diagnose(r *report, c Cluster) {
 
 // runs reports whether n is this host's node, and has responded. A node that rejects doctor does not give its name.
 func (h Host) runs(n Node) bool {
-	return !n.silent && (n.Name == h.Node || n.Name == "" && n.Address == h.address)
+	return !n.silent && (n.Name == h.Node || (n.Name == "" && n.Address == h.address))
 }

@@ -56,7 +56,7 @@ func TestExecEnvironment_MapsKeysToVariables(t *testing.T) {
 			records = append(records, slices.Values(list))
 		}
 		env, err := c.flags.environment(records, map[string]string{"OWN": "own"}, nil)
-		if got := strings.Join(env, " "); err == nil && got != c.want || err != nil && !strings.Contains(err.Error(), c.want) {
+		if got := strings.Join(env, " "); (err == nil && got != c.want) || (err != nil && !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s: got %.100q, %v; want %.100q", name, got, err, c.want)
 		}
 	}

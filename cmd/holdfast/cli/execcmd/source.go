@@ -258,7 +258,7 @@ func (s *envSource) follow(ctx context.Context, updates chan<- change, again <-c
 			}
 		}
 		// Nothing else announces that the cluster or the program is back.
-		if unavailable || next.err != nil && cliutil.ExitStatus(next.err) > execFailed {
+		if unavailable || (next.err != nil && cliutil.ExitStatus(next.err) > execFailed) {
 			s.views = nil
 			retry.Sleep(ctx, execRetryDelay)
 			wake.TrySend(changed, struct{}{})

@@ -215,7 +215,7 @@ func (s *supervisor) update(ctx context.Context) {
 
 // forward passes on a signal that this process has received.
 func (s *supervisor) forward(sig syscall.Signal) {
-	if sig == syscall.SIGTERM || sig == syscall.SIGINT || sig == syscall.SIGQUIT || sig == syscall.SIGHUP && s.pid == 0 {
+	if sig == syscall.SIGTERM || sig == syscall.SIGINT || sig == syscall.SIGQUIT || (sig == syscall.SIGHUP && s.pid == 0) {
 		s.restarting, s.stopping = false, true
 	}
 	// The command must not get a signal twice, because many programs then exit uncleanly.

@@ -47,7 +47,7 @@ func (l stateLocator) setParent(dir string) {
 func (l stateLocator) find() (dir string, found bool) {
 	dir = hooks.StateDir(l.parent(), l.identity)
 	_, err := os.Stat(dir)
-	return dir, err == nil || errors.Is(err, fs.ErrPermission) && l.parent() != l.beside
+	return dir, err == nil || (errors.Is(err, fs.ErrPermission) && l.parent() != l.beside)
 }
 
 // checkUnhooked objects if a command without hooks replaces files whose last good version it would not save.
@@ -85,7 +85,7 @@ func (f *follower) refuse(reason error) error {
 func (f *follower) reportUntested(v version, reason error) {
 	var s installState
 	l := f.locator()
-	if err := hooks.ReadState(l.parent(), l.identity, &s); err != nil && !f.written || err == nil && (!s.Reports || s.History.Current.Digest == v.digest) {
+	if err := hooks.ReadState(l.parent(), l.identity, &s); (err != nil && !f.written) || (err == nil && (!s.Reports || s.History.Current.Digest == v.digest)) {
 		return
 	}
 	reporter := f.newReporter(false)
@@ -97,7 +97,7 @@ func (f *follower) reportUntested(v version, reason error) {
 func (n *installer) adoptHooks(force bool) error {
 	s, reloads, monitors := &n.stored, n.hooks.HasReload(), n.hooks.HasHealth()
 	installed := s.History.Current.Digest != ""
-	if installed && !force && (s.Checks && !n.hooks.HasCheck() || s.Reloads && !reloads || s.Monitors && !monitors) {
+	if installed && !force && ((s.Checks && !n.hooks.HasCheck()) || (s.Reloads && !reloads) || (s.Monitors && !monitors)) {
 		return problem.New("repeat its --check, --reload and --health, or add --force once to stop using them",
 			"%s was installed with a hook that this command omits", n.target.path)
 	}

@@ -177,7 +177,7 @@ func (f *followFlags) run(cmd *cobra.Command, prefixes []string, target followTa
 		r.installer.resume(cmd.Context(), r.reporter)
 	}
 	r.readOrigin = origin.Reader(cmd.Context(), f.client, f.conn.Authenticates(), target.path)
-	if err = r.read(cmd.Context()); err == errWritten || f.watch && cmd.Context().Err() != nil { // an interrupt is the normal way to stop
+	if err = r.read(cmd.Context()); err == errWritten || (f.watch && cmd.Context().Err() != nil) { // an interrupt is the normal way to stop
 		return nil
 	}
 	if r.installer != nil { // The installed version may be the reason why there is no node.
@@ -312,10 +312,10 @@ func (f *follower) onListing(ctx context.Context, l *layer, listing *client.List
 
 // needsConfirmation reports whether v changes existing files, and may have been rolled back since it was written.
 func (f *follower) needsConfirmation(v version) bool {
-	if f.reads.Consistent || v.digest == f.confirmed || f.installer.hasRejected(v) || !f.watch && (f.installer == nil || f.reads.Stale) {
+	if f.reads.Consistent || v.digest == f.confirmed || f.installer.hasRejected(v) || (!f.watch && (f.installer == nil || f.reads.Stale)) {
 		return false
 	}
-	return f.written || f.target.populated() && len(f.target.changes(v.records)) > 0
+	return f.written || (f.target.populated() && len(f.target.changes(v.records)) > 0)
 }
 
 // listAgain handles a failure that may pass without a change of the keys.
@@ -371,7 +371,7 @@ func (f *follower) update(v version) error {
 			l.held = l.count()
 		}
 		f.warnings.Succeeded()
-	case !f.watch || first && !outlasts || f.cmd.Context().Err() != nil:
+	case !f.watch || (first && !outlasts) || f.cmd.Context().Err() != nil:
 		return err
 	default:
 		f.warnings.Warn(err)

@@ -26,7 +26,7 @@ func (e lostAccessError) Unwrap() error { return e.error }
 // checkAccess finds out whether ACLs or a mirror hide keys of l, which is a layer of v, and objects if that matters.
 func (f *follower) checkAccess(l *layer, v version) error {
 	ctx, first := f.cmd.Context(), !l.checked
-	if first || f.target.complete || l.meta.Filtered && !l.filtered {
+	if first || f.target.complete || (l.meta.Filtered && !l.filtered) {
 		hidden, err := hidesKeys(f.cmd, f.conn, f.client, l.prefix, l.meta)
 		if err != nil {
 			return f.listAgain(err)

@@ -56,7 +56,7 @@ func TestKVFiles_Guards(t *testing.T) {
 		clitest.Run(t, all+`key "w/b" { policy = "deny" }`, "acl", "policy", "put", "w", "-")
 		run("kv put w/a 2")
 		clitest.Eventually(t, "both have reacted", func() bool {
-			return warnings[0].seen.Load() && warnings[1].seen.Load() || clitest.FileEquals(file, []byte("a=2\n"))
+			return (warnings[0].seen.Load() && warnings[1].seen.Load()) || clitest.FileEquals(file, []byte("a=2\n"))
 		})
 		if !hold("1") {
 			t.Fatal("the files were changed")

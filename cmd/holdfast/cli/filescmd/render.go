@@ -120,7 +120,7 @@ func (f *followFlags) renderTarget(cmd *cobra.Command, format document.Format, p
 		path = ""
 	}
 	differs := func(records []command.Record) bool {
-		if output == "-" || isEmptyFile(output) && !f.allowEmpty {
+		if output == "-" || (isEmptyFile(output) && !f.allowEmpty) {
 			return false
 		}
 		text, err := document.Render(format, records, prefix)
@@ -137,7 +137,7 @@ func (f *followFlags) renderTarget(cmd *cobra.Command, format document.Format, p
 		return text, o, err
 	}
 	needsWrite := func(text []byte) bool {
-		return output == "-" || !cliutil.FileHolds(output, text) || mode != 0 && !hasMode(output, mode)
+		return output == "-" || !cliutil.FileHolds(output, text) || (mode != 0 && !hasMode(output, mode))
 	}
 	return followTarget{
 		path:  path,

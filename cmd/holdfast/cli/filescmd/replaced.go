@@ -55,7 +55,7 @@ func replacedIn(dir, name string, deleted bool, inHistory func() bool) replacedF
 	f.edited = func() bool {
 		// An editor that saves by renaming drops the note, but a read-only file may never have had one.
 		info, err := os.Lstat(f.path)
-		if err != nil || !info.Mode().IsRegular() || info.Size() == 0 || note.Digest == "" && (deleted || info.Mode()&0o200 == 0) {
+		if err != nil || !info.Mode().IsRegular() || info.Size() == 0 || (note.Digest == "" && (deleted || info.Mode()&0o200 == 0)) {
 			return false
 		}
 		return note.Digest != origin.ContentDigest(origin.RegularContents(f.path)) && !inHistory()

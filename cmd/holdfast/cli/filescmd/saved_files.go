@@ -121,7 +121,7 @@ func (f savedFile) makeRoom(root *os.Root, name string) error {
 	switch {
 	case name == "." || errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR):
 		return nil
-	case err != nil || f.Exists && f.Mode.Type() == info.Mode().Type() && f.Mode.Type() != fs.ModeSymlink:
+	case err != nil || (f.Exists && f.Mode.Type() == info.Mode().Type() && f.Mode.Type() != fs.ModeSymlink):
 		return err
 	}
 	if err := root.Remove(name); f.Exists || !errors.Is(err, syscall.ENOTEMPTY) { // Another program may use a new directory.

@@ -119,7 +119,7 @@ var credentialVariables = []string{
 func IsCredential(entry, token string) bool {
 	name, value, _ := strings.Cut(entry, "=")
 	// A script may have passed the token from a variable of its own, as in --token "$SECRET".
-	return slices.Contains(credentialVariables, name) || token != "" && cliutil.TrimWord(value) == token
+	return slices.Contains(credentialVariables, name) || (token != "" && cliutil.TrimWord(value) == token)
 }
 
 // Check runs --check on the file or directory at staged.

@@ -116,7 +116,7 @@ func TestConfirmer_HoldsAChangeBackOnlyIfRequired(t *testing.T) {
 				<-ctx.Done()
 				return ctx.Err()
 			})
-			if took := time.Since(began); (err != nil) != required || !required && took > time.Second {
+			if took := time.Since(began); (err != nil) != required || (!required && took > time.Second) {
 				t.Errorf("required %v: %v after %v", required, err, took)
 			}
 		}

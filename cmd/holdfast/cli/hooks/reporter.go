@@ -151,7 +151,7 @@ func (r *Reporter) run(ctx context.Context) {
 // flush sends the outstanding reports, and a repetition if repeating is set.
 func (r *Reporter) flush(ctx context.Context, repeating bool) (err error) {
 	r.mu.Lock()
-	failed, latest, due := r.undelivered, r.latest, r.due || repeating && r.repeat
+	failed, latest, due := r.undelivered, r.latest, r.due || (repeating && r.repeat)
 	r.undelivered, r.due = nil, false
 	r.mu.Unlock()
 	if failed != nil {

@@ -50,7 +50,7 @@ func parseNode(flag, value string) (node, error) {
 		if n.Host = strings.ToLower(n.Host); !isHostName(n.Host) {
 			return invalid("give one IP address or host name in each flag", "has an invalid host")
 		}
-	case ip.Zone() != "" || !ip.IsLoopback() && !ip.IsGlobalUnicast():
+	case ip.Zone() != "" || (!ip.IsLoopback() && !ip.IsGlobalUnicast()):
 		return invalid("use the address at which other hosts reach the node", "does not name a specific, routable host")
 	default:
 		n.Host = ip.Unmap().String()

@@ -59,7 +59,7 @@ func (c *cluster) prepareSite(ctx context.Context, role command.Role, site strin
 				"a learner holds all keys, which the policy %q does not allow at %s", now.Site, site)
 		}
 	case wanted == nil:
-		if now == nil || now.NoKeys || len(now.Prefixes) == 0 && !now.Unrestricted {
+		if now == nil || now.NoKeys || (len(now.Prefixes) == 0 && !now.Unrestricted) {
 			return nil, problem.New("name them with --prefix and --write-prefix, or with holdfast sites set",
 				"no site policy says which keys the edges of %s hold", site)
 		}

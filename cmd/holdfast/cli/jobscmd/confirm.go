@@ -29,7 +29,7 @@ func destructiveAction(s *command.JobSpec) string {
 		targets[i] = e.String()
 	}
 	switch at := strings.Join(targets, " and "); {
-	case s.Replace || s.Mode == command.ModeRepair || s.Mode == command.ModeOverwrite && s.FirstRevision != 0:
+	case s.Replace || s.Mode == command.ModeRepair || (s.Mode == command.ModeOverwrite && s.FirstRevision != 0):
 		return "overwrite and delete keys at " + at
 	case s.Mode == command.ModeOverwrite:
 		return "overwrite keys at " + at
@@ -176,7 +176,7 @@ func (f *jobFlags) listChanges(cmd *cobra.Command, spec *command.JobSpec, previe
 // node treats the preview as a plain comparison, which has no mode and only one target.
 func predatesPreviews(err error, preview *command.JobSpec) bool {
 	reason, targets := command.ReasonOf(err), len(preview.To)
-	return reason == command.ReasonModeWithoutSend || reason == command.ReasonTooManyTargets && targets > 1 && targets <= jobs.MaxTargets
+	return reason == command.ReasonModeWithoutSend || (reason == command.ReasonTooManyTargets && targets > 1 && targets <= jobs.MaxTargets)
 }
 
 // runComparison runs the report's comparison as a job on the cluster, prints the results, and

@@ -53,7 +53,7 @@ func parseEndpoint(text, same string, given route.Given) (e command.Endpoint, er
 		}
 		e.Addresses = append(e.Addresses, scheme+"://"+host)
 	}
-	if e.Prefix, err = url.PathUnescape(path); err != nil || scheme != "http" && scheme != "https" {
+	if e.Prefix, err = url.PathUnescape(path); err != nil || (scheme != "http" && scheme != "https") {
 		return e, wrong
 	}
 	switch path {

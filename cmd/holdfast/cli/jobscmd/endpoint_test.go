@@ -18,7 +18,7 @@ func TestParseEndpoint_Prefixes(t *testing.T) {
 		"here/copy":               "here/copy/",
 		"ftp://a:1":               "", "http://a": "", "a:1,": "", "": "", "etcd://root:secret@a:1": "",
 	} {
-		if e, err := parseEndpoint(text, "app/", route.Given{}); (err != nil) != (want == "") || err == nil && e.String() != want || err != nil && strings.Contains(err.Error(), "secret") {
+		if e, err := parseEndpoint(text, "app/", route.Given{}); (err != nil) != (want == "") || (err == nil && e.String() != want) || (err != nil && strings.Contains(err.Error(), "secret")) {
 			t.Errorf("%q is %v, %v; want %q", text, e, err, want)
 		}
 	}

@@ -139,7 +139,7 @@ func switchJob(j *namedJob, yes bool) error {
 	}
 	// A strict switchover also fails for a lock that is taken while it waits, unless such effects are accepted.
 	if cliutil.Strict() || cliutil.MustConfirm(j.cmd, yes) {
-		accepted := yes || len(review.Allowed(j.cmd)) > 0 || len(plan.Effects) > 0 && cliutil.Attended(j.cmd)
+		accepted := yes || len(review.Allowed(j.cmd)) > 0 || (len(plan.Effects) > 0 && cliutil.Attended(j.cmd))
 		_, err = j.c.SwitchJobStrictly(ctx, j.ID, accepted)
 	} else {
 		_, err = j.c.SwitchJob(ctx, j.ID)

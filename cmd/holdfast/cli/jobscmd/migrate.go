@@ -232,7 +232,7 @@ func (f *migrateFlags) verifyCopy(cmd *cobra.Command) error {
 		}
 	}
 	r, err := f.compareSides(cmd, "after", promised)
-	if err == nil && (r.listed > 0 || repair && r.counts.Different > leftOut) {
+	if err == nil && (r.listed > 0 || (repair && r.counts.Different > leftOut)) {
 		r.notice("the target differs from the source after the copy; stop the writers on both sides, and run the command again")
 		return cliutil.ErrNo
 	}

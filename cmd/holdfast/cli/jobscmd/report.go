@@ -58,7 +58,7 @@ func (r *jobReport) result(k command.KeyResult) error {
 	if r.observe != nil {
 		r.observe(k)
 	}
-	if r.silent || r.quiet && k.Plain() || r.only != nil && !r.only(k) {
+	if r.silent || (r.quiet && k.Plain()) || (r.only != nil && !r.only(k)) {
 		return nil
 	}
 	r.listed++

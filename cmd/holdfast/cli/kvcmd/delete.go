@@ -69,7 +69,7 @@ KEY ("") matches every key, and also requires --all.`,
 			old, _, absent := c.Get(cmd.Context(), args[0], client.Consistent())
 			var plan command.Plan
 			// Deleting one key has no effect unless the key is locked.
-			if old.Session != "" || absent != nil && !cliutil.IsUnreadable(absent) || isDryRun(cmd) {
+			if old.Session != "" || (absent != nil && !cliutil.IsUnreadable(absent)) || isDryRun(cmd) {
 				if plan, err = client.DryRun(cmd.Context(), func(ctx context.Context) error {
 					_, _, err := c.Delete(ctx, args[0], opts...)
 					return err

@@ -95,7 +95,7 @@ To read other keys as of one of the changes, pass its index to "holdfast kv get
 func linkChanges(ctx context.Context, c *client.Client, key string, changes []client.Change, opts []client.ReadOption) {
 	for i := range changes {
 		ch, older := &changes[i], changes[i+1:]
-		mayBeLocked := ch.Op == client.OpDelete || ch.Record.LockIndex > 0 && ch.Record.CreateRevision < ch.Index
+		mayBeLocked := ch.Op == client.OpDelete || (ch.Record.LockIndex > 0 && ch.Record.CreateRevision < ch.Index)
 		if len(older) == 0 && mayBeLocked {
 			older, _, _ = c.History(ctx, key, client.Span{To: ch.Index - 1, Limit: 1}, opts...)
 		}

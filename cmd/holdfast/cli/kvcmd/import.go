@@ -105,7 +105,7 @@ session.
 			}
 			// Without a plan, the node checks TTLs and locks while it writes.
 			allowed := review.Allowed(cmd)
-			reviewed := !check.streams && plan.Unchecked == "" || allowed.Has(command.EffectLifetime) && allowed.Has(command.EffectBreakLock)
+			reviewed := (!check.streams && plan.Unchecked == "") || (allowed.Has(command.EffectLifetime) && allowed.Has(command.EffectBreakLock))
 			recorded := &keyfile.HeadRecorder{Reader: in}
 			counted := &countingReader{r: recorded}
 			p := cliutil.NewProgress(cmd.ErrOrStderr())

@@ -74,7 +74,7 @@ func (k *importCheck) plan(in *cliutil.Source) (command.Plan, error) {
 	if unfit {
 		review.AddFlags(k.cmd, overwrite)
 	}
-	if err != nil && !isDryRun(k.cmd) && (cliutil.IsUnreadable(err) || !mayStop && !plan.Enforced) { // The import says how far it gets.
+	if err != nil && !isDryRun(k.cmd) && (cliutil.IsUnreadable(err) || (!mayStop && !plan.Enforced)) { // The import says how far it gets.
 		plan.Unchecked, err = err.Error(), nil
 	}
 	return plan, err

@@ -23,7 +23,7 @@ func (k *importCheck) checkSchemas(in *cliutil.Source) error {
 			return
 		}
 		for p, err := range kvexport.ParsePairs(io.NewSectionReader(in.File(), 0, math.MaxInt64)) {
-			if err != nil || !p.Ephemeral && !yield(p.Key, p.Value) {
+			if err != nil || (!p.Ephemeral && !yield(p.Key, p.Value)) {
 				return
 			}
 		}

@@ -129,7 +129,7 @@ func (t *keyTree) print(w io.Writer, branch, indent string, values bool) {
 	if values && t.IsKey {
 		line += " = " + display.Excerpt(t.Value)
 	}
-	if cutOff := len(t.Children) == 0 && (t.Keys > 1 || t.Keys == 1 && !t.IsKey); cutOff {
+	if cutOff := len(t.Children) == 0 && (t.Keys > 1 || (t.Keys == 1 && !t.IsKey)); cutOff {
 		line += " (" + units.Plural(t.Keys, "key") + ")"
 	}
 	fmt.Fprintln(w, branch+cliutil.Printable(line))

@@ -237,7 +237,7 @@ func (w *keyWatch) resync(ctx context.Context) error {
 			})
 		}
 		// For example, the node is replacing its replica.
-		waits := cliutil.IsUnavailable(err) || w.complete && errors.Is(err, command.ErrOutsideSubset)
+		waits := cliutil.IsUnavailable(err) || (w.complete && errors.Is(err, command.ErrOutsideSubset))
 		if !retry.Sleep(ctx, follow.RestartDelay) || began || !waits {
 			return err
 		}
@@ -390,7 +390,7 @@ func (m *watchMonitor) check(ctx context.Context) {
 	if d, _, err := m.client.Authorize(ctx, "", client.Permission{Resource: "key_prefix", Access: "read", Segment: m.prefix}); err == nil && len(d) == 1 {
 		lost, m.covered = m.covered && !d[0].Allow, d[0].Allow
 	}
-	if lost || meta.Filtered && !m.filtered {
+	if lost || (meta.Filtered && !m.filtered) {
 		fmt.Fprintln(m.out, "warning: changes to some keys are omitted because the token lacks permission to read them")
 	}
 	m.filtered = meta.Filtered

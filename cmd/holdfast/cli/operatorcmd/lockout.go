@@ -206,7 +206,7 @@ operator lockout".`,
 // checkTokenAuthority objects to recording a join token in a cluster that would not accept it.
 func checkTokenAuthority(cmd *cobra.Command, c *client.Client, token pki.JoinToken) error {
 	status, _, err := c.ReplicaStatus(cmd.Context())
-	if err != nil || status.TLS != nil && slices.Contains(status.TLS.Authorities, token.Authority) {
+	if err != nil || (status.TLS != nil && slices.Contains(status.TLS.Authorities, token.Authority)) {
 		return nil // A revocation must not depend on this read.
 	}
 	return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("check --http-addr",

@@ -56,7 +56,7 @@ func (c Config) Check() error {
 
 func (c Config) exporter(log hclog.Logger) (*exporter, error) {
 	u, err := url.Parse(c.Endpoint)
-	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
+	if err != nil || u.Host == "" || (u.Scheme != "http" && u.Scheme != "https") {
 		return nil, errors.New("the endpoint is not an http or https URL")
 	}
 	if u.Path == "" || u.Path == "/" {

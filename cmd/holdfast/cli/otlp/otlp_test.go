@@ -60,7 +60,7 @@ func TestExporter_LogsRejectedSpans(t *testing.T) {
 		collector := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, body) }))
 		log := exportOne(t, Config{Endpoint: collector.URL})
 		collector.Close()
-		if rejected && !(strings.Contains(log, "rejected 1 of 1 spans") && strings.Contains(log, "over quota")) || !rejected && log != "" {
+		if (rejected && !(strings.Contains(log, "rejected 1 of 1 spans") && strings.Contains(log, "over quota"))) || (!rejected && log != "") {
 			t.Errorf("response %s: log: %q", body, log)
 		}
 	}

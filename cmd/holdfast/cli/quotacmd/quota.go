@@ -87,7 +87,7 @@ A quota with exactly one site's prefix replaces that site's allowance.`,
 		if given("bytes-per-hour") {
 			q.MaxBytesPerHour = uint64(hourly)
 		}
-		if !given("keys") && !given("bytes") && !given("bytes-per-hour") || q.QuotaLimits == (command.QuotaLimits{}) {
+		if (!given("keys") && !given("bytes") && !given("bytes-per-hour")) || q.QuotaLimits == (command.QuotaLimits{}) {
 			return problem.New("give --keys, --bytes or --bytes-per-hour above 0, or remove the quota with holdfast quota delete", "no limit was given")
 		}
 		if err := cliutil.IfUnchanged(cmd.Context(), q.ModifyIndex, func(ctx context.Context) error {

@@ -44,7 +44,7 @@ func (r *run) finish() error {
 		Locations: r.from, IdentityFile: r.files.IdentityFile, Force: r.force, Strict: cliutil.Strict(), Notes: r.cmd.ErrOrStderr(),
 	})
 	switch {
-	case r.dryRun && (err != nil || !p.Pending() && (!r.dismiss || len(p.Fenced) == 0)):
+	case r.dryRun && (err != nil || (!p.Pending() && (!r.dismiss || len(p.Fenced) == 0))):
 		if err != nil {
 			cliutil.Warner(r.cmd)("cannot look for lost writes: " + err.Error())
 		}

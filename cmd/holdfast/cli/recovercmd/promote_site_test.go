@@ -61,7 +61,7 @@ func TestPromoteSite_PausesLocksInStrictMode(t *testing.T) {
 		}))
 		t.Setenv(cliutil.StrictVariable, c.strict)
 		r := clitest.Run(t, "", "operator", "promote-site", "east", "--wait", "0", "--confirm", c.given, "--http-addr", node.URL)
-		if r.Status != c.status || !strings.Contains(r.Err, c.want) || c.given == "outdated" && strings.Contains(r.Err, "protocol") {
+		if r.Status != c.status || !strings.Contains(r.Err, c.want) || (c.given == "outdated" && strings.Contains(r.Err, "protocol")) {
 			t.Errorf("%+v: %+v", c, r)
 		}
 		node.Close()

@@ -75,7 +75,7 @@ func (r *run) reclaimBackup() error {
 	}
 	defer c.Close()
 	b, works, err := r.backupWorks(c, 0)
-	if err != nil || b.Settings == nil || works && r.result.LatestEpoch == r.result.Epoch {
+	if err != nil || b.Settings == nil || (works && r.result.LatestEpoch == r.result.Epoch) {
 		r.result.Done = err == nil
 		if err == nil {
 			r.say("No voter is fenced, and no successor has the backup, so there is nothing to reclaim.")

@@ -89,7 +89,7 @@ func (r *run) findStrandedSites(after recovery.Situation) {
 	}
 	r.missingSites(unchecked, "these sites were not checked, because their edges do not respond or run an older release")
 	for _, seed := range after.Members {
-		if !seed.Reachable || r.site != "" && seed.Site != r.site {
+		if !seed.Reachable || (r.site != "" && seed.Site != r.site) {
 			continue
 		}
 		var stranded []string

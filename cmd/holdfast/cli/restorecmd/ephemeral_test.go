@@ -188,7 +188,7 @@ func TestUndoAndRestore_RestoreOrReportEveryStateOfAKey(t *testing.T) {
 				want = clitest.KeyState{Kind: "permanent", Value: then.Value} // its holder has released it
 			}
 			is, listed := s.State(key), strings.Contains(r.Out, key)
-			if now.Locked() && is != now || is.AfterSession() != want && (!now.Locked() || !listed) {
+			if (now.Locked() && is != now) || (is.AfterSession() != want && (!now.Locked() || !listed)) {
 				t.Errorf("%s is %v; listed: %v", key, is, listed)
 			}
 		})

@@ -49,7 +49,7 @@ func (f *undoFlags) restoreKey(cmd *cobra.Command, c *client.Client, key string)
 	// The node examines all keys that begin with the name, but the others stay.
 	effects := f.undoEffects(ctx, c, key, client.UndoOptions{Archive: f.source.file, Force: true})
 	effects.Effects = slices.DeleteFunc(effects.Effects, func(e command.Effect) bool {
-		return e.Kind == command.EffectOverwrite || e.Kind == command.EffectMassDelete && f.source.Keys > 0
+		return e.Kind == command.EffectOverwrite || (e.Kind == command.EffectMassDelete && f.source.Keys > 0)
 	})
 	var action string
 	if writes > 0 {

@@ -23,7 +23,7 @@ func pauseForeignLocks(cmd *cobra.Command, c *client.Client, a snapshotFile, pre
 	}
 	source, err := backup.ReadSource(a.fromStart())
 	held, inDoubt := source.Held(), a.Locks.InDoubt()
-	if err != nil || len(held) == 0 && !inDoubt {
+	if err != nil || (len(held) == 0 && !inDoubt) {
 		return err
 	}
 	hazard := "these locks were held in the source cluster: " + cliutil.Some(held, cliutil.NamesShown)

@@ -283,7 +283,7 @@ func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.W
 // withPlainSnapshot opens the snapshot file, which may be encrypted, and calls use with its
 // decrypted contents. It then tells the user the point in time, which use must store in info, unless that is nil.
 func (f *undoFlags) withPlainSnapshot(cmd *cobra.Command, info *snapfile.Info, use func(io.Reader) error) error {
-	if f.when.given() && f.when.revision == 0 || f.files.Timeline > 0 {
+	if (f.when.given() && f.when.revision == 0) || f.files.Timeline > 0 {
 		return problem.New("specify the location of a backup or journal, or omit the point in time",
 			"%s is a snapshot file, which holds a single point in time", f.files.Location)
 	}

@@ -221,7 +221,7 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 			return err
 		}
 	}
-	if !f.conn.JSON && (carriedOut || resumed && !f.dryRun) {
+	if !f.conn.JSON && (carriedOut || (resumed && !f.dryRun)) {
 		fmt.Fprintln(cmd.OutOrStdout(), describeOutcome(sum))
 	}
 	if f.conn.JSON {
@@ -372,7 +372,7 @@ func (f *undoFlags) applyPlan(
 		far.Records, far.Done, far.Bytes = far.Records+1, far.Done+1, far.Bytes+uint64(cmp.Or(s.Then, &command.UndoValue{}).Size)
 		unseen := preview.partial && s.Conflict != "" && s.Key > preview.lastConflict
 		p.Show(far)
-		if preview.meanwhile[s.Key] || s.Conflict != command.ConflictMeanwhile && !unseen {
+		if preview.meanwhile[s.Key] || (s.Conflict != command.ConflictMeanwhile && !unseen) {
 			return nil
 		}
 		if s.Conflict == command.ConflictMeanwhile {
@@ -403,7 +403,7 @@ func (f *undoFlags) applyPlan(
 		}
 		return sum, problem.New(f.howToContinue(cmd, c, prefix, plan, err), "%s: %w", state, err)
 	}
-	if err == nil || cliutil.ExitStatus(err) != cliutil.ExitUnavailable && !started {
+	if err == nil || (cliutil.ExitStatus(err) != cliutil.ExitUnavailable && !started) {
 		return sum, err
 	}
 	state := "the undo was interrupted, and may be partly done"

@@ -28,7 +28,7 @@ func CheckEarlierHolders(cmd *cobra.Command, c *client.Client) error {
 	note := UnknownHolders
 	if cliutil.Strict() {
 		_, err := c.SetLockPause(cmd.Context(), command.IndefinitePause)
-		if e, ok := errors.AsType[*client.Error](err); ok && e.Status == http.StatusNotFound || errors.Is(err, command.ErrCommandLevel) {
+		if e, ok := errors.AsType[*client.Error](err); (ok && e.Status == http.StatusNotFound) || errors.Is(err, command.ErrCommandLevel) {
 			return problem.New(RecoverWithoutPause, "the recovery was not started, because strict mode pauses locks, and for that all members need protocol version 8")
 		} else if err != nil {
 			return problem.New("try again, or "+RecoverWithoutPause, "cannot pause locks, so the recovery was not started: %w", err)

@@ -55,7 +55,7 @@ func Confirm(cmd *cobra.Command, plan command.Plan, action string) (context.Cont
 func decide(cmd *cobra.Command, open command.Plan, action string) error {
 	needsYes := action != "" && !cliutil.AllSet(cmd, "yes")
 	refused := slices.ContainsFunc(open.Effects, func(e command.Effect) bool {
-		return open.Enforced || e.Required || cliutil.Strict() && refusedIfStrict(cmd, e.Kind)
+		return open.Enforced || e.Required || (cliutil.Strict() && refusedIfStrict(cmd, e.Kind))
 	})
 	switch {
 	case cliutil.AllSet(cmd, "dry-run"):

@@ -72,7 +72,7 @@ func submit(
 	if readErr == nil && tookEffect(r) {
 		return r, nil
 	}
-	if e, ok := errors.AsType[*client.Error](readErr); readErr == nil || ok && e.Status == http.StatusNotFound {
+	if e, ok := errors.AsType[*client.Error](readErr); readErr == nil || (ok && e.Status == http.StatusNotFound) {
 		return r, err
 	}
 	return r, problem.New("check with "+followCommand(id), "the request may have taken effect, in which case the cluster continues with it: %w", err)
@@ -84,7 +84,7 @@ func follow(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, r command.
 	ctx := cmd.Context()
 	var deadline time.Time
 	mayApprove := true
-	for p := new(progress); !r.State.Over() || r.Unconfirmed > 0 && !r.Inexact; {
+	for p := new(progress); !r.State.Over() || (r.Unconfirmed > 0 && !r.Inexact); {
 		if r.State.Over() {
 			if deadline = cmp.Or(deadline, time.Now().Add(wait)); !time.Now().Before(deadline) {
 				break

@@ -96,7 +96,7 @@ func applyFlags(cmd *cobra.Command, rules *command.SchemaRules) (err error) {
 	switch {
 	case rules.Format == "" && rules.JSONSchema != nil:
 		return problem.New("add --format json, yaml, toml, int or document", "a JSON Schema needs the format of the values")
-	case !given || rules.Format == "" && rules.KeyPattern == "":
+	case !given || (rules.Format == "" && rules.KeyPattern == ""):
 		return problem.New("give --format or --key-pattern, or remove the schema with holdfast schema unset", "no rule was given")
 	}
 	return nil

@@ -136,7 +136,7 @@ func reportingLeader(sites []command.Site) string {
 // upstream that is itself cut off, and a node that responds need not be healthy.
 func (l *nodeList) markUnverified() {
 	for i, n := range l.Nodes {
-		if n.State == display.InSync || n.State == "reachable" || l.paused && n.State == "unreachable" {
+		if n.State == display.InSync || n.State == "reachable" || (l.paused && n.State == "unreachable") {
 			l.Nodes[i].State = "unknown"
 		}
 	}

@@ -141,7 +141,7 @@ func shortLineage(lineage string) string { return lineage[:min(12, len(lineage))
 
 // appliedRevision formats the revision that a server has applied, if it is known.
 func appliedRevision(s command.Server) string {
-	if s.LastContact == "never" || s.Lineage == "" && s.Applied == 0 { // it has not reported to this leader
+	if s.LastContact == "never" || (s.Lineage == "" && s.Applied == 0) { // it has not reported to this leader
 		return "unknown"
 	}
 	return fmt.Sprint(s.Applied)

@@ -87,7 +87,7 @@ func TestParseAddress(t *testing.T) {
 	} {
 		got, err := parseAddress(given, "8500")
 		want.given = got.given
-		if (err == nil) != (want.host != "") || err == nil && got != want {
+		if (err == nil) != (want.host != "") || (err == nil && got != want) {
 			t.Errorf("%q: %+v, %v", given, got, err)
 		}
 	}

@@ -18,7 +18,7 @@ const sampleKeys = 100
 func (r *run) checkExisting(ctx context.Context, p *peer) error {
 	writes := r.cfg.Fill
 	for op, weight := range r.cfg.Mix {
-		writes = writes || weight > 0 && op.writes()
+		writes = writes || (weight > 0 && op.writes())
 	}
 	// All of the benchmark's keys begin with the prefix and the leading zeros of its last key.
 	last := string(r.load.appendKey(nil, r.load.keys-1))

@@ -114,11 +114,11 @@ func among(nodes []string, who command.Hello) bool {
 type direction func(c *cut, self, peer command.Hello) bool
 
 func inward(c *cut, self, peer command.Hello) bool {
-	return c.blocks(self, peer) || c != nil && self.Name != peer.Name && among(c.from, peer)
+	return c.blocks(self, peer) || (c != nil && self.Name != peer.Name && among(c.from, peer))
 }
 
 func outward(c *cut, self, peer command.Hello) bool {
-	return c.blocks(self, peer) || c != nil && self.Name != peer.Name && among(c.to, peer)
+	return c.blocks(self, peer) || (c != nil && self.Name != peer.Name && among(c.to, peer))
 }
 
 // either reports whether the cut c blocks incoming or outgoing traffic. It applies to new
@@ -130,7 +130,7 @@ func either(c *cut, self, peer command.Hello) bool {
 // accepted extends a direction by the firewall, which applies only to accepted connections.
 func accepted(way direction) direction {
 	return func(c *cut, self, peer command.Hello) bool {
-		return way(c, self, peer) || self.Site != peer.Site && slices.Contains(c.firewalled, self.Site)
+		return way(c, self, peer) || (self.Site != peer.Site && slices.Contains(c.firewalled, self.Site))
 	}
 }
 

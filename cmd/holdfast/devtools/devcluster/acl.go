@@ -43,7 +43,7 @@ func (c *Cluster) bootstrapACL(n Node) {
 		ctx, cancel := context.WithTimeout(c.ctx, pollTimeout)
 		_, _, err := c.clients[n.Name].BootstrapACL(ctx, c.token)
 		cancel()
-		if refused, ok := errors.AsType[*client.Error](err); err == nil || ok && refused.Code == "forbidden" { // already bootstrapped in an earlier run
+		if refused, ok := errors.AsType[*client.Error](err); err == nil || (ok && refused.Code == "forbidden") { // already bootstrapped in an earlier run
 			return
 		}
 		retry.Sleep(c.ctx, bootstrapPause)

@@ -131,7 +131,7 @@ func (e *etcd) list(ctx context.Context, options object, createdBy uint64) (*rem
 			if err != nil {
 				return err
 			}
-			if n := uint64(len(page.KVs)); page.More && n == 0 || !page.More && n < page.Count {
+			if n := uint64(len(page.KVs)); (page.More && n == 0) || (!page.More && n < page.Count) {
 				return e.link.Failed(fmt.Errorf("the range response is incomplete: it has %d of %d keys", n, page.Count))
 			}
 			size := 1
@@ -180,7 +180,7 @@ func (e *etcd) Apply(ctx context.Context, b remotecopy.Batch) (remotecopy.Applie
 			Responses []struct{}
 		}
 		switch err := e.callKV(ctx, "/v3/kv/txn", object{"compare": conditions, "success": writes}, &r, &r.Header); {
-		case err != nil || r.Succeeded && len(r.Responses) == len(writes):
+		case err != nil || (r.Succeeded && len(r.Responses) == len(writes)):
 			return err
 		case r.Succeeded || len(conditions) == 0:
 			return e.link.Failed(errUnconfirmedWrite)

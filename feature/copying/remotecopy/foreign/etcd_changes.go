@@ -100,7 +100,7 @@ func (e *etcd) Close() {
 // catchUp tries to advance the watch to head, etcd's current revision. It returns early if the query has changes to deliver.
 func (e *etcd) catchUp(ctx context.Context, w *etcdWatch, q *remotecopy.ChangeQuery, head confirmation) error {
 	w.observeHead(head)
-	done := func() bool { return w.through >= head.revision || !q.CountOnly && w.hasChangesAfter(q.After) }
+	done := func() bool { return w.through >= head.revision || (!q.CountOnly && w.hasChangesAfter(q.After)) }
 	if w.wait(ctx, 0, done) {
 		return nil
 	}

@@ -197,7 +197,7 @@ func ordersRequestedProgress(version string) bool {
 	if _, err := fmt.Sscanf(version, "%d.%d.%d", &v[0], &v[1], &v[2]); err != nil {
 		return false
 	}
-	return slices.Compare(v, []int{3, 5, 8}) >= 0 || v[0] == 3 && v[1] == 4 && v[2] >= 25
+	return slices.Compare(v, []int{3, 5, 8}) >= 0 || (v[0] == 3 && v[1] == 4 && v[2] >= 25)
 }
 
 // deliver passes one message of the stream to w.
@@ -367,7 +367,7 @@ func (w *etcdWatch) endProof(head confirmation, from uint64, unchanged bool, pau
 func (w *etcdWatch) covers(at command.Position) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return at == w.from || w.from.Before(at) && at.Revision <= w.through
+	return at == w.from || (w.from.Before(at) && at.Revision <= w.through)
 }
 
 // discardThrough frees the changes up to and including a position.

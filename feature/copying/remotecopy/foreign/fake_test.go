@@ -123,7 +123,7 @@ type fakeRequest struct {
 }
 
 func (q *fakeRequest) contains(key string) bool {
-	return key == string(q.Key) || key > string(q.Key) && key < string(q.End)
+	return key == string(q.Key) || (key > string(q.Key) && key < string(q.End))
 }
 
 func (f *fakeEtcd) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -262,7 +262,7 @@ func (f *fakeEtcd) nextMessage(q *fakeRequest, next int, synced, requested bool)
 			events = append(events, object{"type": "DELETE", "kv": f.record(next)})
 		}
 	}
-	if len(events) > 0 || requested && (synced || f.overtaking) {
+	if len(events) > 0 || (requested && (synced || f.overtaking)) {
 		return object{"header": f.header(), "events": events}, next
 	}
 	return nil, next

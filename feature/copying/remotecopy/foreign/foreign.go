@@ -111,7 +111,7 @@ func txnSize(items []remotecopy.Item) int {
 	bytes := 0
 	for n, it := range items {
 		bytes += len(it.Key) + len(it.Value)
-		if n == txnItems || n > 0 && bytes > txnBytes || slices.ContainsFunc(items[:n], func(o remotecopy.Item) bool { return o.Key == it.Key }) {
+		if n == txnItems || (n > 0 && bytes > txnBytes) || slices.ContainsFunc(items[:n], func(o remotecopy.Item) bool { return o.Key == it.Key }) {
 			return n
 		}
 	}

@@ -94,7 +94,7 @@ func (m *Manager) watchJob(ctx context.Context, rec *record) {
 // mayRun reports whether a job should run, and the leader would accept this node's work on it.
 func (m *Manager) mayRun(rec *record) bool {
 	s := &rec.Spec
-	writes := s.Kind != command.JobCompare && (s.Mode == command.ModeMove && s.From.Local() || slices.ContainsFunc(s.To, command.Endpoint.Local))
+	writes := s.Kind != command.JobCompare && ((s.Mode == command.ModeMove && s.From.Local()) || slices.ContainsFunc(s.To, command.Endpoint.Local))
 	return rec.runnable() && (m.MayRun == nil || m.MayRun(writes))
 }
 

@@ -32,7 +32,7 @@ func Complete(s *command.JobSpec) error {
 		return reject("unknown job kind %q: use send, mirror or compare", s.Kind)
 	case send && !slices.Contains(modes, s.Mode):
 		return reject("unknown mode %q: use keep, overwrite, repair or move", s.Mode)
-	case len(s.To) == 0 || len(s.To) > MaxTargets || len(s.To) > 1 && !send:
+	case len(s.To) == 0 || len(s.To) > MaxTargets || (len(s.To) > 1 && !send):
 		return reject("a job has one target, except for a send, which can have up to %d", MaxTargets)
 	case !send && (s.Mode != "" || len(s.Keys) > 0 || ranged):
 		return reject("only a send has a mode, a list of keys or a revision range")
