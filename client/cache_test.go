@@ -123,7 +123,8 @@ func (l *cachedCluster) respond(r *http.Request) (*http.Response, error) {
 		l.listings++
 		state := map[string]cachedChange{}
 		for _, ch := range l.changes(1, applied) {
-			if state[ch.KV.Key] = ch; ch.Op == OpDelete {
+			state[ch.KV.Key] = ch
+			if ch.Op == OpDelete {
 				delete(state, ch.KV.Key)
 			}
 		}
@@ -158,7 +159,8 @@ func (l *cachedCluster) changes(from, to int) []cachedChange {
 		for word := range strings.FieldsSeq(l.revisions[from-1]) {
 			ch := cachedChange{Index: from, Op: OpPut}
 			key, value, put := strings.Cut(word, "=")
-			if ch.KV.Key, ch.KV.Value, ch.KV.ModifyIndex = key, []byte(value), from; !put {
+			ch.KV.Key, ch.KV.Value, ch.KV.ModifyIndex = key, []byte(value), from
+			if !put {
 				ch.Op = OpDelete
 			}
 			all = append(all, ch)

@@ -209,7 +209,8 @@ func readError(s server, res *http.Response) error {
 		stranded: meta.stranded,
 		local:    wire.Local || res.StatusCode == http.StatusMisdirectedRequest,
 	}
-	if e.Reason = wire.Reason; e.Reason == "" {
+	e.Reason = wire.Reason
+	if e.Reason == "" {
 		e.Reason = command.ReleasedReason(e.Code, e.Message)
 	}
 	if known, ok := e.sentinel.(*command.Error); ok && e.Reason != "" {

@@ -51,8 +51,10 @@ func TestFailover_ClassifiesEveryErrorCode(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, m := range declaration.FindAllSubmatch(source, -1) {
-				if code := string(m[1]); !strings.HasSuffix(file, "_test.go") {
-					if declared[code] = true; !classified[code] {
+				code := string(m[1])
+				if !strings.HasSuffix(file, "_test.go") {
+					declared[code] = true
+					if !classified[code] {
 						t.Errorf("%s declares %q: add it to codesByMeaning, and to failures unless it is final or has a command.Class", file, code)
 					}
 				}
@@ -74,7 +76,8 @@ func twoNodes(t *testing.T, a, b http.HandlerFunc) (*Client, *string) {
 		if r.Body == nil {
 			r.Body = http.NoBody
 		}
-		if *asked += r.Host[:1]; r.Host == "a:1" {
+		*asked += r.Host[:1]
+		if r.Host == "a:1" {
 			a(w, r)
 		} else {
 			b(w, r)
@@ -134,7 +137,8 @@ func TestFailover_FollowsTheMeaningOfTheResponse(t *testing.T) {
 					t.Errorf("%s, %s: %v after asking %s", name, kind, err, *asked)
 				}
 				*asked += ","
-				if _ = call(c); *asked != want {
+				_ = call(c)
+				if *asked != want {
 					t.Errorf("%s, %s: asked %s, want %s", name, kind, *asked, want)
 				}
 			}
@@ -179,7 +183,8 @@ func TestFailover_CallsAboutOneNodeStayWithIt(t *testing.T) {
 	c, asked = twoNodes(t, reject(503, "paused", "no"), healthy)
 	_, _, _ = c.PauseReplica(ctx)
 	_, _, _ = c.Put(ctx, "k", nil)
-	if _, _, _ = c.ResumeReplica(ctx); *asked != "a"+"ab"+"a" {
+	_, _, _ = c.ResumeReplica(ctx)
+	if *asked != "a"+"ab"+"a" {
 		t.Errorf("pause, write and resume asked %s", *asked)
 	}
 }

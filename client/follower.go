@@ -85,7 +85,8 @@ func (f *follower) succeeded(m Meta) {
 // failed records an attempt that will be retried. It reports a single failure only if that was a
 // timeout, because an immediate retry usually repairs a broken connection.
 func (f *follower) failed(err error) {
-	if f.failures++; f.failures > 1 || errors.Is(err, context.DeadlineExceeded) {
+	f.failures++
+	if f.failures > 1 || errors.Is(err, context.DeadlineExceeded) {
 		if e, ok := errors.AsType[*Error](err); ok && e.unreached != nil && f.c.isStrangersRefusal(e) {
 			err = siteDownError{e}
 		}

@@ -111,7 +111,8 @@ func TestFollow_RetriesOnlyTemporaryErrorsAfterTheFirstListing(t *testing.T) {
 			c, _ := New(Config{
 				HTTP: &http.Client{Transport: stream(func(*http.Request) (*http.Response, error) {
 					w, next := httptest.NewRecorder(), left[0]
-					if left = left[1:]; next >= http.StatusBadRequest {
+					left = left[1:]
+					if next >= http.StatusBadRequest {
 						http.Error(w, `{"error":"failed","message":"failed"}`, next)
 					} else {
 						w.Header().Set("X-Consul-Index", fmt.Sprint(next))

@@ -163,7 +163,8 @@ func TestFollowers_NoticeAHangingServerAlike(t *testing.T) {
 						t.Errorf("%s with %q, after %v: warned is %v, moved is %v", name, addresses, after, warned.Load(), nodes.reached.Load())
 					}
 					nodes.frozen.Store(false)
-					if time.Sleep(time.Minute); warned.Load() {
+					time.Sleep(time.Minute)
+					if warned.Load() {
 						t.Errorf("%s with %q, after %v: no recovery was reported", name, addresses, after)
 					}
 				})
@@ -182,7 +183,8 @@ func TestFollowers_SharePings(t *testing.T) {
 			go idleFollowers["Watch"](ctx, c, func() {})
 			time.Sleep(pingInterval / 50)
 		}
-		if time.Sleep(10 * pingInterval); nodes.pings.Load() > 11 {
+		time.Sleep(10 * pingInterval)
+		if nodes.pings.Load() > 11 {
 			t.Errorf("got %d pings in 11 intervals", nodes.pings.Load())
 		}
 	})

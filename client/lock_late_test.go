@@ -60,7 +60,8 @@ func TestLock_IgnoresALateGrant(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if l.stop(); l.Session != "s2" {
+		l.stop()
+		if l.Session != "s2" {
 			t.Errorf("the lock has the session %s, which was not renewed within its TTL", l.Session)
 		}
 	})

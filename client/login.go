@@ -268,7 +268,8 @@ func (l *loginState) publish(t Token, borrows bool, err error, pending chan stru
 func (l *loginState) borrow(ctx context.Context) (t Token, err error) {
 	text, err := readText(l.how.FallbackTokenFile)
 	r := read([]ReadOption{Stale(), asFollower}).request("/v1/acl/token/self")
-	if r.token = strings.TrimSpace(string(text)); err == nil && r.token != "" {
+	r.token = strings.TrimSpace(string(text))
+	if err == nil && r.token != "" {
 		t, _, err = call[Token](ctx, l.c, r)
 	}
 	if err == nil && (t.AuthMethod != l.how.AuthMethod || t.ExpirationTime == nil) {

@@ -25,7 +25,8 @@ type loginNode struct {
 func (n *loginNode) RoundTrip(r *http.Request) (*http.Response, error) {
 	w, now := httptest.NewRecorder(), time.Now()
 	if r.URL.Path == "/v1/acl/login" {
-		if n.logins.Add(1); n.down.Load() {
+		n.logins.Add(1)
+		if n.down.Load() {
 			return nil, errors.New("down")
 		}
 		end := now.Add(time.Minute)
@@ -109,7 +110,8 @@ func (status slowLoginNode) RoundTrip(r *http.Request) (*http.Response, error) {
 	w.Header().Set("Content-Type", "application/json")
 	if r.URL.Path == "/v1/acl/login" {
 		time.Sleep(10 * time.Second)
-		if w.WriteHeader(int(status)); status != http.StatusOK {
+		w.WriteHeader(int(status))
+		if status != http.StatusOK {
 			fmt.Fprintf(w, `{"error":%q,"message":"no"}`, map[slowLoginNode]string{403: "forbidden", 500: "no_leader"}[status])
 			return w.Result(), nil
 		}

@@ -36,7 +36,8 @@ func TestClient_NeverUsesTheRootOfAnotherSite(t *testing.T) {
 				http.Error(w, `{"error":"forbidden","message":"other keys","local":true}`, http.StatusForbidden)
 				return w.Result(), nil
 			}
-			if w.Header().Set(headerRootSite, site); first && test.first != http.StatusOK {
+			w.Header().Set(headerRootSite, site)
+			if first && test.first != http.StatusOK {
 				http.Error(w, `{"error":"no_leader","message":"no leader"}`, test.first)
 				return w.Result(), nil
 			}

@@ -46,7 +46,8 @@ func (fc *followedCluster) note(m Meta, follow bool) error {
 	defer fc.mu.Unlock()
 	a := fc.addresses[m.Address]
 	defer func() { fc.addresses[m.Address] = a }()
-	if a.last = m.cluster; a.last == "" {
+	a.last = m.cluster
+	if a.last == "" {
 		a.followed = cmp.Or(a.followed, unnamedCluster)
 		return nil
 	}

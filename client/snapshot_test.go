@@ -121,7 +121,8 @@ type direct http.HandlerFunc
 
 func (h direct) RoundTrip(r *http.Request) (*http.Response, error) {
 	w := httptest.NewRecorder()
-	if h(w, r); r.Context().Err() != nil {
+	h(w, r)
+	if r.Context().Err() != nil {
 		return nil, context.Cause(r.Context())
 	}
 	return w.Result(), nil

@@ -47,7 +47,8 @@ func (e *eventReader) next() error {
 	for {
 		line, err := e.readLine()
 		if !e.begun && len(e.line) > 0 {
-			if e.begun = canStartStream(e.line); !e.begun {
+			e.begun = canStartStream(e.line)
+			if !e.begun {
 				return errNoEvents
 			}
 		}

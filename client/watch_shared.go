@@ -172,7 +172,8 @@ func (g *watchGroup) publish(s *sharedStream, e *Event) {
 		s.recent[0], s.recent = nil, s.recent[1:]
 	}
 	for _, sub := range s.subscribers {
-		if sub.queue, sub.size = append(sub.queue, e), sub.size+size; len(sub.queue) == 1 {
+		sub.queue, sub.size = append(sub.queue, e), sub.size+size
+		if len(sub.queue) == 1 {
 			wake.TrySend(sub.wake, struct{}{})
 		}
 	}

@@ -127,7 +127,8 @@ func TestCoverageRecord_KeepsALossUntilARepairAcceptsIt(t *testing.T) {
 	var r backupcoverage.CoverageRecord
 	update := func(location string, wantLosses int, c ...command.Interval) {
 		t.Helper()
-		if r.Update(location, c, time.Time{}, minute(0)); len(r.Losses) != wantLosses {
+		r.Update(location, c, time.Time{}, minute(0))
+		if len(r.Losses) != wantLosses {
 			t.Fatalf("losses %+v, want %d", r.Losses, wantLosses)
 		}
 	}

@@ -86,7 +86,8 @@ func TestOps_CoverEveryChangeThatACommandMakes(t *testing.T) {
 				matches := op.Key == key || (op.Verb.IsTree() && strings.HasPrefix(key, op.Key))
 				declared = declared || (matches && op.Verb.Writes() && op.Verb.Deletes() == change.Deleted)
 			}
-			if wrote[c.Kind()] = true; !declared {
+			wrote[c.Kind()] = true
+			if !declared {
 				t.Errorf("%T changed %q (deleted: %t) without declaring that", c, key, change.Deleted)
 			}
 		}

@@ -370,7 +370,8 @@ func DecodeError(b []byte) error {
 	default:
 		e = ErrPeer.With("%s", w.Detail)
 	}
-	if e.Reason = w.Reason; e.Reason == "" {
+	e.Reason = w.Reason
+	if e.Reason == "" {
 		e.Reason = ReleasedReason(e.Code, e.Detail)
 	}
 	return e

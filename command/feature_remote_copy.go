@@ -126,7 +126,8 @@ func decodeRemoteCopy(body *reader) *RemoteCopy {
 			KV: KV{Flags: body.Uvarint(), Key: body.string(), Value: body.Bytes()},
 		})
 	}
-	if c.KeepsPurpose = len(body.Left) > 0; c.KeepsPurpose && body.Byte() != 1 {
+	c.KeepsPurpose = len(body.Left) > 0
+	if c.KeepsPurpose && body.Byte() != 1 {
 		body.Fail("the end of the writes")
 	}
 	return c

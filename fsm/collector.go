@@ -46,7 +46,8 @@ func (a *collector) begin(expected int) {
 func (a *collector) add(op int, rec command.Record) (more bool) {
 	if a.wanted && !a.full {
 		a.budget -= rec.Cost()
-		if a.full = a.budget < 0; a.full {
+		a.full = a.budget < 0
+		if a.full {
 			a.budget += rec.Cost()
 			a.records = nil
 		} else {

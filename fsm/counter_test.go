@@ -36,7 +36,8 @@ func TestIncrement_AddsOrSaysWhyNot(t *testing.T) {
 		m.must(putOf("k", c.value, 7))
 		res, stored := m.do(txnOf(command.TxnOp{Verb: command.VerbIncr, Key: "k", Incr: &c.inc})), c.want
 		if c.err != nil {
-			if stored = c.value; res.OK || res.Txn.Errors[0].What != c.want || !errors.Is(res.Txn.Errors[0].Err(), c.err) {
+			stored = c.value
+			if res.OK || res.Txn.Errors[0].What != c.want || !errors.Is(res.Txn.Errors[0].Err(), c.err) {
 				t.Errorf("%q: got %s, want %s", c.value, formatResult(res.Txn), c.want)
 			}
 		} else if !res.OK || string(res.Txn.Records[0].Value) != c.want {

@@ -164,7 +164,8 @@ func TestOnce_FreesTheKeyAfterItsRetention(t *testing.T) {
 	m.must(putOf("k", "2", 0))
 	m.now = time.Minute - 1
 	m.must(onceOf("other", putOf("other", "", 0)))
-	if m.do(onceOf("key", putOf("k", "3", 0))); string(m.record("k").Value) != "2" {
+	m.do(onceOf("key", putOf("k", "3", 0)))
+	if string(m.record("k").Value) != "2" {
 		t.Error("the key was free too early")
 	}
 	m.now = time.Minute

@@ -90,7 +90,8 @@ func TestQuota_RejectsOnlyWritesThatGrowBeyondIt(t *testing.T) {
 			}
 			before := m.view().Lineage()
 			res := m.do(c.write)
-			if m.quotas(); !c.rejected && (!res.OK || res.Err != nil) {
+			m.quotas()
+			if !c.rejected && (!res.OK || res.Err != nil) {
 				t.Errorf("got %+v", res)
 			}
 			if c.rejected && (!errors.Is(res.Err, command.ErrQuotaExceeded) || !strings.Contains(res.Err.Error(), `"a/"`) || m.view().Lineage() != before) {

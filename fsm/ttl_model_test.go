@@ -75,7 +75,8 @@ func TestExpire_IsPunctualAfterAnySequenceOfWrites(t *testing.T) {
 				t.Fatalf("round %d, step %d: got %+v and the queue %v, but the deadlines are %v", round, step, rec, queue, deadlines)
 			}
 		}
-		if m.must(&command.DeleteTree{}); m.system("\x00e/")+len(m.deadlines()) > 0 {
+		m.must(&command.DeleteTree{})
+		if m.system("\x00e/")+len(m.deadlines()) > 0 {
 			t.Errorf("round %d: deadlines remain without their keys", round)
 		}
 	}

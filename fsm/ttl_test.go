@@ -43,12 +43,14 @@ func TestExpire_DeletesAKeyOnlyAtItsCurrentDeadline(t *testing.T) {
 	m.must(putFor("k", "v", time.Minute))
 	first := m.deadlines()
 	m.now = time.Minute - 1
-	if m.must(&command.Expire{Deadlines: first}); m.record("k").Key == "" {
+	m.must(&command.Expire{Deadlines: first})
+	if m.record("k").Key == "" {
 		t.Fatal("the key has expired early")
 	}
 	m.must(txnOf(renewOf("k", 0)))
 	m.now++
-	if m.must(&command.Expire{Deadlines: first}); m.record("k").Key == "" {
+	m.must(&command.Expire{Deadlines: first})
+	if m.record("k").Key == "" {
 		t.Fatal("the key has expired although it was renewed")
 	}
 	m.now = 2 * time.Minute
@@ -137,7 +139,8 @@ func TestExpires_MovesWhileClusterTimeStandsStill(t *testing.T) {
 	m.must(putFor("k", "v", time.Minute))
 	want := m.record("k").Expires.Add(time.Hour)
 	m.index += 3599 // the wall clock follows the index; see entry
-	if m.must(&command.Term{}); !m.record("k").Expires.Equal(want) {
+	m.must(&command.Term{})
+	if !m.record("k").Expires.Equal(want) {
 		t.Errorf("the key expires at %v, want %v", m.record("k").Expires, want)
 	}
 }
@@ -148,7 +151,8 @@ func TestExpire_ReleasesTheLockOfTheKey(t *testing.T) {
 	m.must(&command.Put{Key: "k", Mode: command.PutAcquire, Session: "s", TTL: time.Second})
 	m.now = time.Second
 	m.must(&command.Expire{Deadlines: m.deadlines()})
-	if checkLockIndex(t, m.view()); m.record("k").Key != "" {
+	checkLockIndex(t, m.view())
+	if m.record("k").Key != "" {
 		t.Error("the key still exists")
 	}
 }
@@ -159,7 +163,8 @@ func TestExpire_LeavesAMirroredKeyToItsSource(t *testing.T) {
 	m.must(mirrorOf("m", "k"))
 	m.now = time.Second
 	m.must(&command.Expire{Deadlines: m.deadlines()})
-	if m.wantDeadline(0); string(m.record("k").Value) != "v" {
+	m.wantDeadline(0)
+	if string(m.record("k").Value) != "v" {
 		t.Errorf("got %+v", m.record("k"))
 	}
 }
@@ -179,7 +184,8 @@ func TestRestore_StartsTTLsAgain(t *testing.T) {
 		t.Errorf("the state needs level %d, error %v", level, err)
 	}
 	m.must(&command.Expire{Deadlines: m.deadlines()})
-	if m.wantDeadline(time.Hour + time.Minute); m.record("k").TTL != time.Minute {
+	m.wantDeadline(time.Hour + time.Minute)
+	if m.record("k").TTL != time.Minute {
 		t.Errorf("got %+v", m.record("k"))
 	}
 }

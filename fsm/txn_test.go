@@ -136,7 +136,8 @@ func checkLockIndex(t *testing.T, v command.View) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	if slices.Sort(want); !slices.Equal(got, want) {
+	slices.Sort(want)
+	if !slices.Equal(got, want) {
 		t.Errorf("holds %q, the keys say %q", got, want)
 	}
 }

@@ -418,7 +418,8 @@ func TestACLNames_WorkUpToTheirLimit(t *testing.T) {
 			name := strings.Repeat("n", length)
 			var created, found struct{ ID string }
 			s.json(&created, s.root, "PUT", "/v1/acl/"+kind, `{"Name": "`+name+`"}`)
-			if s.json(&found, s.root, "GET", "/v1/acl/"+kind+"/name/"+name, ""); found != created {
+			s.json(&found, s.root, "GET", "/v1/acl/"+kind+"/name/"+name, "")
+			if found != created {
 				t.Errorf("the %s with a name of %d characters is %q, want %q", kind, length, found.ID, created.ID)
 			}
 			s.json(new(any), s.root, "DELETE", "/v1/acl/"+kind+"/"+created.ID, "")

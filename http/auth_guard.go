@@ -187,7 +187,8 @@ func (tok *requestToken) Identify() error {
 	who, err := tok.x.s.tokens.Resolve(ctx, secret, names)
 	if errors.Is(err, acl.ErrNotFound) {
 		p := Forbidden(err.Error(), "the token does not exist, has expired or was deleted; check that you sent its secret, not its accessor ID")
-		if p.local = tok.x.s.IsEdge(); p.local { // It holds only the tokens that are valid at its site.
+		p.local = tok.x.s.IsEdge()
+		if p.local { // It holds only the tokens that are valid at its site.
 			p.Hint = "the token is not valid at this edge's site, has expired or was deleted; check its sites, and that you sent its secret, not its accessor ID"
 		}
 		if e, ok := errors.AsType[*acl.ExpiredError](err); ok {

@@ -148,7 +148,8 @@ func TestRootedToken_OmitsKeyEqualToRoot(t *testing.T) {
 		}
 	}
 	var size struct{ Keys int }
-	if s.json(&size, team, "GET", "/v1/kv/?count", ""); size.Keys != 1 {
+	s.json(&size, team, "GET", "/v1/kv/?count", "")
+	if size.Keys != 1 {
 		t.Errorf("there are %d keys", size.Keys)
 	}
 }

@@ -262,7 +262,8 @@ func BenchmarkAccounting(b *testing.B) {
 				}
 				whole, began = whole+time.Since(began), time.Now()
 				for range turn {
-					if _ = x.openAccount(rt); body != "" {
+					_ = x.openAccount(rt)
+					if body != "" {
 						_, _ = x.proposeShared(ctx, put, func() (command.Result, error) { return command.Result{}, nil })
 					}
 					x.account.ChargeResponse(512)

@@ -90,7 +90,8 @@ func TestEdge_RejectsReadsOutsideSubsetOverFastconn(t *testing.T) {
 			t.Fatal(err)
 		}
 		io.Copy(io.Discard, res.Body)
-		if res.Body.Close(); res.StatusCode != status || (res.Header.Get(headerHeld) != "") != strings.HasSuffix(target, "held") {
+		res.Body.Close()
+		if res.StatusCode != status || (res.Header.Get(headerHeld) != "") != strings.HasSuffix(target, "held") {
 			t.Errorf("%s: %s %v", target, res.Status, res.Header)
 		}
 	}
@@ -139,7 +140,8 @@ func TestEdge_EndsBlockingQueriesWhenPrefixIsWithdrawn(t *testing.T) {
 			go func() { done <- ask(t, s, "GET", target, nil) }()
 			synctest.Wait()
 			e.hold("in/")
-			if synctest.Wait(); len(done) > 0 {
+			synctest.Wait()
+			if len(done) > 0 {
 				t.Fatalf("%s ended although its keys are still held", target)
 			}
 			began := time.Now()
@@ -178,7 +180,8 @@ func TestEdge_EndsStreamsWhenPrefixIsWithdrawn(t *testing.T) {
 			}
 		}
 		e.hold()
-		if synctest.Wait(); !streams["kept"].ended() {
+		synctest.Wait()
+		if !streams["kept"].ended() {
 			t.Error("an idle stream stays open")
 		}
 	})

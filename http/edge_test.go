@@ -23,7 +23,8 @@ func TestEdge_RejectsRoutesThatItDoesNotDeclare(t *testing.T) {
 		if rt.Edge && (changesCluster || rt.rule == RuleACLRead || slices.Contains(forMembers, area)) {
 			t.Errorf("an edge serves %s %s", rt.method, rt.path)
 		}
-		if path, _ := rt.base(); !rt.Edge {
+		path, _ := rt.base()
+		if !rt.Edge {
 			wantCode(t, path, ask(t, s, rt.method, path, "{}", "X-Consul-Token", member.root), 421, command.ErrNotOnEdge.Message)
 		}
 	}
@@ -119,7 +120,8 @@ func TestInspectEdge_NeedsAgentReadOnTheEdgeAndHidesKeys(t *testing.T) {
 	get := func(path, token string, status int, text string) {
 		t.Helper()
 		w := ask(t, s, "GET", "/v1/edges/"+path, nil, "X-Consul-Token", token)
-		if wantCode(t, path, w, status, text); token == agent && strings.Contains(w.Body.String(), "secret") {
+		wantCode(t, path, w, status, text)
+		if token == agent && strings.Contains(w.Body.String(), "secret") {
 			t.Errorf("%s: %s", path, w.Body)
 		}
 	}
@@ -261,7 +263,8 @@ func TestMetrics_SummarizeEdgesWithoutDelayingScrapes(t *testing.T) {
 				t.Errorf("holdfast_%s is missing", line)
 			}
 		}
-		if scrape(); r.calls != 1 || strings.Contains(body, `upstream="a.1"`) {
+		scrape()
+		if r.calls != 1 || strings.Contains(body, `upstream="a.1"`) {
 			t.Errorf("two scrapes made %d calls, or a relay has a label", r.calls)
 		}
 		synctest.Wait()

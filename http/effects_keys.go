@@ -159,7 +159,8 @@ func (x *Exchange) findInView(p *command.Plan, mode command.ReadMode, find func(
 }
 
 func (x *Exchange) caller() (c effect.Caller, err error) {
-	if c.Mode, c.Token = x.s.ACLMode(), x.Identity(); c.Token != nil {
+	c.Mode, c.Token = x.s.ACLMode(), x.Identity()
+	if c.Token != nil {
 		if c.Anonymous, err = x.s.tokens.Resolve(x.Context(), "", nil); errors.Is(err, acl.ErrNotFound) {
 			err = nil
 		}

@@ -69,7 +69,8 @@ func TestKeyRoutes_ReportRefuseAndAcceptEffects(t *testing.T) {
 				return command.Result{OK: true, Txn: &command.TxnResult{}}, nil
 			}
 			s := newTestServer(t, n)
-			if wantPlanOf(t, ask(t, s, method, planPath+path, c.body), c.kinds); writes > 0 {
+			wantPlanOf(t, ask(t, s, method, planPath+path, c.body), c.kinds)
+			if writes > 0 {
 				t.Fatal("the dry run has written")
 			}
 			try := func(query string, refused bool) {

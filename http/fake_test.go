@@ -192,7 +192,8 @@ func (n *fakeNode) apply(c command.Command) command.Result {
 		for _, s := range c.Changes {
 			old := n.settings[s.Name]
 			fill(&old.CreateRevision, next)
-			if n.settings[s.Name] = (command.Setting{Name: s.Name, Value: s.Value, CreateRevision: old.CreateRevision, ModifyRevision: next}); s.Delete {
+			n.settings[s.Name] = (command.Setting{Name: s.Name, Value: s.Value, CreateRevision: old.CreateRevision, ModifyRevision: next})
+			if s.Delete {
 				delete(n.settings, s.Name)
 			}
 		}

@@ -442,7 +442,8 @@ func (up *upload) propose() {
 	write := c.command()
 	c.err = up.checkReplaced(c) // This comes first, because it may let the replica catch up.
 	c.err = cmp.Or(up.checkSemaphores(write), c.err)
-	if up.rejected = c.err != nil; up.rejected || up.dryRun || len(c.records) == 0 {
+	up.rejected = c.err != nil
+	if up.rejected || up.dryRun || len(c.records) == 0 {
 		close(c.decided)
 		return
 	}

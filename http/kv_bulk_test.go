@@ -303,7 +303,8 @@ func TestPutBulk_WritesRepeatedKeyInOrder(t *testing.T) {
 		w := h.next(t)
 		mu.Lock()
 		for _, kv := range w.kvs {
-			if under[kv.Key]++; under[kv.Key] > 1 {
+			under[kv.Key]++
+			if under[kv.Key] > 1 {
 				t.Errorf("%s is in two writes at once", kv.Key)
 			}
 			if kv.Key == "hot" && string(kv.Value) != "1" && !decided["1"] {

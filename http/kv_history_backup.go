@@ -105,7 +105,8 @@ func (s *Server) getPrefixOfBackup(x *Exchange) error {
 		if ch.At.Revision > c.to {
 			return nil
 		}
-		if ch.Record.Key = ch.Record.Key[len(root):]; ch.Record.Key != last.Record.Key {
+		ch.Record.Key = ch.Record.Key[len(root):]
+		if ch.Record.Key != last.Record.Key {
 			err = flush()
 		}
 		last = ch

@@ -63,7 +63,8 @@ func TestReadAtRevision_ReturnsEarlierState(t *testing.T) {
 		wantHeaders(t, w, "X-Consul-Index", row.index, "X-Holdfast-Applied", "8", "X-Holdfast-Node", "n1")
 	}
 	// A pooled exchange must not keep the revision of an earlier request.
-	if n.oldest = 8; ask(t, s, "GET", "/v1/kv/a/2?raw", nil).Body.String() != "zwei" {
+	n.oldest = 8
+	if ask(t, s, "GET", "/v1/kv/a/2?raw", nil).Body.String() != "zwei" {
 		t.Error("the present is read in the past")
 	}
 }
@@ -224,7 +225,8 @@ func TestHistoryAndChanges_SupportReadModes(t *testing.T) {
 			"consistent&min_index=7": {Mode: command.ReadConsistent, MinRevision: 7, FromClient: true},
 			"max_stale=2s&wait=1s":   {Mode: command.ReadStale, MaxStale: 2 * time.Second, Wait: time.Second},
 		} {
-			if changesOf(t, ask(t, s, "GET", path+query, nil)); *asked != exp {
+			changesOf(t, ask(t, s, "GET", path+query, nil))
+			if *asked != exp {
 				t.Errorf("%s%s asked for %+v", path, query, *asked)
 			}
 		}

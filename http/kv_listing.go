@@ -94,7 +94,8 @@ func (x *Exchange) page(v command.View) error {
 			r.more = true
 			return false
 		}
-		if r.hasNextPage = x.buffered() >= streamPiece; r.hasNextPage {
+		r.hasNextPage = x.buffered() >= streamPiece
+		if r.hasNextPage {
 			return false
 		}
 		x.separate(r.to.count)

@@ -61,7 +61,8 @@ func TestListing_ServesAllPagesFromOneRevision(t *testing.T) {
 		pretty := ask(t, newTestServer(t, nodeWithManyKeys()), "GET", "/v1/kv/t/?pretty&"+query, nil)
 		var indented bytes.Buffer
 		_ = json.Indent(&indented, w.Body.Bytes(), "", "    ")
-		if indented.WriteByte('\n'); !bytes.Equal(indented.Bytes(), pretty.Body.Bytes()) {
+		indented.WriteByte('\n')
+		if !bytes.Equal(indented.Bytes(), pretty.Body.Bytes()) {
 			t.Errorf("%s: indented it is another reply: %.100q", query, pretty.Body)
 		}
 	}

@@ -192,7 +192,8 @@ func (s *search) page(v command.View, at searchProgress, out *bytes.Buffer) (sea
 		at.Done = true
 		err := v.Scan(s.prefix, at.after, func(rec command.Record) bool {
 			inValue, matches := s.find(&rec)
-			if at.More = matches && at.Matched == s.limit; at.More {
+			at.More = matches && at.Matched == s.limit
+			if at.More {
 				return false
 			}
 			at.Scanned++

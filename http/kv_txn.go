@@ -417,7 +417,8 @@ func (t *txn) openReply() {
 // appendRecord appends one result of operation op, and reports whether it fit in the current page.
 func (t *txn) appendRecord(op int, rec *command.Record) bool {
 	x := t.x
-	if x.read.hasNextPage = len(x.out) >= streamPiece; x.read.hasNextPage {
+	x.read.hasNextPage = len(x.out) >= streamPiece
+	if x.read.hasNextPage {
 		return false
 	}
 	x.separate(x.read.to.count)

@@ -28,7 +28,8 @@ func (x *Exchange) visibleQuotaError(err error) error {
 
 // countQuotaRejection counts the request as rejected by a quota or another limit, if p says so.
 func (x *Exchange) countQuotaRejection(p *Problem) {
-	if x.overQuota = p.Code == command.ErrQuotaExceeded.Code; x.overQuota {
+	x.overQuota = p.Code == command.ErrQuotaExceeded.Code
+	if x.overQuota {
 		x.s.metrics.overQuota.Add(1)
 	}
 	if x.account != nil && (x.overQuota || p.Status == nethttp.StatusTooManyRequests || p.reason == command.ReasonOverShare) {

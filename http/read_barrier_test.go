@@ -48,7 +48,8 @@ func TestReadBarrier_IsSharedByConcurrentReads(t *testing.T) {
 		if o.Confirmed {
 			return nil // the fake trusts the flag without verifying it
 		}
-		if asked.Add(1); leaderless.Load() {
+		asked.Add(1)
+		if leaderless.Load() {
 			return command.ErrNoLeader
 		}
 		return nil
@@ -56,7 +57,8 @@ func TestReadBarrier_IsSharedByConcurrentReads(t *testing.T) {
 	s := busy(t, n)
 	c := shared(t, listening(t, s), nethttp.Header{})
 	readTogether(t, c, "/v1/kv/k?consistent=", func() bool { return answered.Load()-asked.Load() > 100 }, func(a multiplex.Answer) {
-		if answered.Add(1); a.Status != nethttp.StatusOK || !strings.Contains(string(a.Body), `"dg=="`) {
+		answered.Add(1)
+		if a.Status != nethttp.StatusOK || !strings.Contains(string(a.Body), `"dg=="`) {
 			t.Errorf("%d %s", a.Status, a.Body)
 		}
 	})
@@ -80,7 +82,8 @@ func TestReadBarrier_IsSkippedForRejectedClients(t *testing.T) {
 	c := shared(t, listening(t, newTestServer(t, n)), nethttp.Header{})
 	var answered atomic.Int64
 	readTogether(t, c, "/v1/kv/a/../b?consistent=", func() bool { return answered.Load() > 1000 }, func(a multiplex.Answer) {
-		if answered.Add(1); a.Status != nethttp.StatusBadRequest {
+		answered.Add(1)
+		if a.Status != nethttp.StatusBadRequest {
 			t.Errorf("%d %s", a.Status, a.Body)
 		}
 	})

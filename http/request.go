@@ -188,7 +188,8 @@ func (x *Exchange) serve(rt *route) error {
 	if p := x.checkAccess(); p != nil {
 		return p
 	}
-	if x.ifStranded = headerValue(x.Request.Header, heartbeat.HeaderIfStranded); x.ifStranded != "" {
+	x.ifStranded = headerValue(x.Request.Header, heartbeat.HeaderIfStranded)
+	if x.ifStranded != "" {
 		x.startHeartbeats()
 	}
 	if err := x.Query.parse(x.Request.Method, x.Request.URL.RawQuery, rt.Params); err != nil {

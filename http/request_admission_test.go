@@ -191,7 +191,8 @@ func TestAdmission_DropsAWriteWhoseClientLeftWhileItWaited(t *testing.T) {
 			return r
 		})
 		close(commit)
-		if <-left; proposed.Load() != before {
+		<-left
+		if proposed.Load() != before {
 			t.Error("the abandoned write was proposed")
 		}
 	})

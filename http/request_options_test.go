@@ -391,7 +391,8 @@ func TestReads_BlockOnIndex(t *testing.T) {
 			put(n, "a", "v")
 			done := make(chan *httptest.ResponseRecorder, 1)
 			go func() { done <- ask(t, newTestServer(t, n), "GET", path+"index=1", nil) }()
-			if synctest.Wait(); len(done) > 0 {
+			synctest.Wait()
+			if len(done) > 0 {
 				t.Fatalf("%s did not block", path)
 			}
 			began := time.Now()

@@ -138,7 +138,8 @@ func (c *clients) closed(address netip.Addr, conn *countedConn) {
 	c.open--
 	if one := c.of[address]; one != nil {
 		delete(one.conns, conn)
-		if one.open--; one.open <= 0 && one.Last().IsZero() {
+		one.open--
+		if one.open <= 0 && one.Last().IsZero() {
 			delete(c.of, address)
 		}
 	}

@@ -239,7 +239,8 @@ func TestAccess_ChecksClientAddressBehindProxy(t *testing.T) {
 			r, w := httptest.NewRequest("GET", "/v1/status/leader", nil), httptest.NewRecorder()
 			r.RemoteAddr = proxy
 			r.Header.Set("X-Forwarded-For", forwarded)
-			if s.ServeHTTP(w, r); w.Code != status {
+			s.ServeHTTP(w, r)
+			if w.Code != status {
 				t.Errorf("%s for %q: %d, want %d", proxy, forwarded, w.Code, status)
 			}
 		}

@@ -127,7 +127,8 @@ func (st *stream) setReading(reading bool) {
 }
 
 func (st *stream) Write(b []byte) (int, error) {
-	if st.written += len(b); st.written > bufferedByServer {
+	st.written += len(b)
+	if st.written > bufferedByServer {
 		defer st.limitWrite()()
 	}
 	return st.ResponseWriter.Write(b)

@@ -257,7 +257,8 @@ func TestBothProtocols_DropASlowReaderWithoutDelayingOthers(t *testing.T) {
 		began, unread := time.Now(), r.open(r.root, "GET", "/v1/bulk/", nil)
 		defer unread.Body.Close()
 		time.Sleep(time.Second) // virtual
-		if r.expect(r.root, "GET", "/v1/kv/a", nil, 200); time.Since(began) > 2*time.Second {
+		r.expect(r.root, "GET", "/v1/kv/a", nil, 200)
+		if time.Since(began) > 2*time.Second {
 			t.Errorf("another request was served after %v", time.Since(began))
 		}
 		if err := <-ended; err == nil || time.Since(began) > 2*r.cfg.WriteTimeout {
@@ -290,7 +291,8 @@ func TestBothProtocols_HoldUploadsBackWithoutDelayingOthers(t *testing.T) {
 			time.Sleep(time.Millisecond) // virtual
 		}
 		began := time.Now()
-		if r.expect(r.root, "PUT", "/v1/kv/a", strings.NewReader("w"), 200); time.Since(began) > time.Second {
+		r.expect(r.root, "PUT", "/v1/kv/a", strings.NewReader("w"), 200)
+		if time.Since(began) > time.Second {
 			t.Errorf("a small write took %v", time.Since(began))
 		}
 		time.Sleep(2 * r.cfg.BodyTimeout) // virtual
@@ -305,7 +307,8 @@ func TestBothProtocols_RejectAStalledBody(t *testing.T) {
 			body, sender := io.Pipe()
 			go func() { _, _ = io.WriteString(sender, `{"key":`) }()
 			began := time.Now()
-			if r.expect(r.root, "PUT", target, body, 408); time.Since(began) < r.cfg.BodyTimeout {
+			r.expect(r.root, "PUT", target, body, 408)
+			if time.Since(began) < r.cfg.BodyTimeout {
 				t.Errorf("%s was rejected after %v", target, time.Since(began))
 			}
 			_ = sender.Close()

@@ -55,7 +55,8 @@ func (c *halfClosing) Read(b []byte) (int, error) {
 		return 0, io.EOF
 	}
 	n, err := c.Conn.Read(b)
-	if c.ended = strings.HasSuffix(string(b[:n]), sendsNoMore); c.ended {
+	c.ended = strings.HasSuffix(string(b[:n]), sendsNoMore)
+	if c.ended {
 		n--
 	}
 	return n, err

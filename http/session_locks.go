@@ -44,7 +44,8 @@ func (s *Server) getLocks(x *Exchange) error {
 		response.Locks, response.More = []heldLock{}, false
 		retained := false
 		add := func(key, session string) bool {
-			if response.More = len(response.Locks) == locksLimit; !response.More {
+			response.More = len(response.Locks) == locksLimit
+			if !response.More {
 				response.Locks = append(response.Locks, heldLock{Key: key, Session: session, Retained: retained})
 			}
 			return !response.More

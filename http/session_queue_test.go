@@ -69,7 +69,8 @@ func TestPutLock_ReportsAHandoverThatPrecedesAnError(t *testing.T) {
 				joined = true
 				return command.Result{Queued: true}, nil
 			}
-			if res := ask(t, newTestServer(t, n), "PUT", "/v1/lock/k?session=s&wait=1m", ""); held {
+			res := ask(t, newTestServer(t, n), "PUT", "/v1/lock/k?session=s&wait=1m", "")
+			if held {
 				want(t, res, 200, "true")
 			} else if res.Code == 200 {
 				t.Errorf("%v: the response is %s", cause, res.Body)
@@ -108,7 +109,8 @@ func TestPutLock_WithdrawsAWaiterWhoseTokenIsRevoked(t *testing.T) {
 			synctest.Wait()
 			s.revoke(accessor, how)
 			revoked := time.Now()
-			if <-done; w.Code != 403 || !withdrawn || time.Since(revoked) > 0 {
+			<-done
+			if w.Code != 403 || !withdrawn || time.Since(revoked) > 0 {
 				t.Errorf("%s: status %d, withdrawn: %v", how, w.Code, withdrawn)
 			}
 		})

@@ -69,7 +69,8 @@ func (w *lockWaiter) attempt() (held, again bool, err error) {
 	// Only a short wait ends with a withdrawal, because that rules out a downgrade.
 	withdraws, end := first && w.wait < command.LockFreshness, x.start.Add(w.wait)
 	x.pending = pending{deadline: end, left: left}
-	if w.fresh = res.Queued || res.Fresh; w.fresh && !withdraws {
+	w.fresh = res.Queued || res.Fresh
+	if w.fresh && !withdraws {
 		x.pending.deadline = time.Now().Add(max(time.Until(x.start.Add(command.LockFreshness)), 0) + freshnessRecheck)
 	}
 	dismissed := x.s.dismissal(command.ReadDefault)

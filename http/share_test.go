@@ -27,7 +27,8 @@ func TestConnections_OfOneTokenLeaveRoomForOthers(t *testing.T) {
 		end, _ := net.Pipe()
 		conn, w := s.openConns.add(end, nil), httptest.NewRecorder()
 		s.ServeHTTP(w, httptest.NewRequestWithContext(withConn(t.Context(), conn), "GET", "/v1/kv/k?token="+secret, nil))
-		if open = append(open, conn); w.Header().Get("Connection") == "close" {
+		open = append(open, conn)
+		if w.Header().Get("Connection") == "close" {
 			_ = conn.Close()
 		}
 		return w.Code == 404
@@ -62,7 +63,8 @@ func TestConnections_WithoutATokenGiveWayFirst(t *testing.T) {
 			}
 		}
 		time.Sleep(unclaimedGrace)
-		if p.evict(); p.open.Of(1) != 3 || p.open.Total() != 16 {
+		p.evict()
+		if p.open.Of(1) != 3 || p.open.Total() != 16 {
 			t.Errorf("%d connections remain, and the owner has %d", p.open.Total(), p.open.Of(1))
 		}
 	})
@@ -130,10 +132,12 @@ func TestSweepSessions_EndsOnlyIdleSessionsWhoseOwnerIsLongGone(t *testing.T) {
 	s.unguarded = store
 	now := time.Now()
 	since := s.security().SweepSessions(t.Context(), nil, now)
-	if since = s.security().SweepSessions(t.Context(), since, now.Add(orphanLife-1)); store.ended != nil {
+	since = s.security().SweepSessions(t.Context(), since, now.Add(orphanLife-1))
+	if store.ended != nil {
 		t.Errorf("ended %q too early", store.ended)
 	}
-	if s.security().SweepSessions(t.Context(), since, now.Add(orphanLife)); !slices.Equal(store.ended, []string{"stripped", "deleted"}) {
+	s.security().SweepSessions(t.Context(), since, now.Add(orphanLife))
+	if !slices.Equal(store.ended, []string{"stripped", "deleted"}) {
 		t.Errorf("ended %q", store.ended)
 	}
 }

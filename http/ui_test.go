@@ -10,7 +10,8 @@ func TestUI_IsSmallAndCacheable(t *testing.T) {
 		sent += w.Body.Len()
 		want(t, ask(t, s, "GET", "/ui/"+name, nil, ifNoneMatch, w.Header().Get("Etag")), 304, "")
 	}
-	if t.Logf("%d bytes in %d files", sent, len(uiFiles())); sent == 0 || sent > 150_000 {
+	t.Logf("%d bytes in %d files", sent, len(uiFiles()))
+	if sent == 0 || sent > 150_000 {
 		t.Error("want some, and 150 KB at most")
 	}
 }

@@ -104,7 +104,8 @@ func (s *Server) getFeed(x *Exchange, prefix string) error {
 	h := x.Writer.Header()
 	h["Content-Type"], h["Cache-Control"] = kindEvents, headNoStore
 	// A proxy may buffer or rewrite a stream whose type it does not know.
-	if f.Compact = strings.HasPrefix(headerValue(x.Request.Header, "Accept"), compact.StreamType+",") && !proxied(x.Request.Header); f.Compact {
+	f.Compact = strings.HasPrefix(headerValue(x.Request.Header, "Accept"), compact.StreamType+",") && !proxied(x.Request.Header)
+	if f.Compact {
 		h["Content-Type"] = kindCompactEvents
 	}
 	h["X-Accel-Buffering"] = headNo // tells proxies not to buffer events

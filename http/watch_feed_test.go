@@ -497,7 +497,8 @@ func TestFeed_HandlesStateTransferWithoutHistory(t *testing.T) {
 		n.mu.Unlock()
 		put(n, "b", "1")
 		put(n, "b", "2")
-		if before.take(); !before.ended() || !before.cut {
+		before.take()
+		if !before.ended() || !before.cut {
 			t.Error("who followed is not told that something is left out")
 		}
 		p := follow(t, s, "")
@@ -681,7 +682,8 @@ func TestFeed_EndsWhenServerStops(t *testing.T) {
 		feeds := []*tap{follow(t, s, ""), follow(t, s, "a/", "Last-Event-ID", "99"), follow(t, s, "a/", "Last-Event-ID", "99@a")}
 		s.stop()
 		for i, p := range feeds {
-			if p.take(); !p.ended() || p.cut {
+			p.take()
+			if !p.ended() || p.cut {
 				t.Errorf("feed %d goes on", i)
 			}
 		}
@@ -832,7 +834,8 @@ func TestFeed_ReconnectingClientsMissNothing(t *testing.T) {
 						break
 					}
 					e := parseEvents(t, block)[0]
-					if id = e.id; e.name != "" {
+					id = e.id
+					if e.name != "" {
 						got = append(got, e.id)
 					}
 					if done = e.id == last; done {

@@ -162,7 +162,8 @@ func TestLongPoll_KeepsPipelinedResponsesInOrder(t *testing.T) {
 			inVirtualTime(t, n, func(t *testing.T, c net.Conn) {
 				first, second := "GET /v1/kv/a?raw&index=1 HTTP/1.1\r\nHost: h\r\nX-Padding: "+strings.Repeat("x", padding), "GET /v1/kv/b?raw"
 				sleeps(t, func() {
-					if _, _ = io.WriteString(c, first+"\r\n\r\n"); together {
+					_, _ = io.WriteString(c, first+"\r\n\r\n")
+					if together {
 						go send(c, second)
 					}
 				})
@@ -216,7 +217,8 @@ func TestBlockingQuery_FailsWhenRequiredLeaderIsLost(t *testing.T) {
 			n.apply(&command.Put{Key: "a"})
 			inVirtualTime(t, n, func(t *testing.T, c net.Conn) {
 				began := time.Now()
-				if send := func() { send(c, "GET /v1/kv/a?"+row.query) }; asleep {
+				send := func() { send(c, "GET /v1/kv/a?"+row.query) }
+				if asleep {
 					sleeps(t, send)
 				} else {
 					send()
@@ -226,7 +228,8 @@ func TestBlockingQuery_FailsWhenRequiredLeaderIsLost(t *testing.T) {
 				n.status.Ready = row.state == "Learner"
 				looks := 0
 				n.read = func(context.Context, command.ReadOptions) error {
-					if looks++; row.ends {
+					looks++
+					if row.ends {
 						return command.ErrNoLeader
 					}
 					return nil

@@ -65,7 +65,8 @@ type awaitedSites struct {
 func (x *Exchange) parseAwait() (a awaitedSites, err error) {
 	v := x.Query.Get(ParamAwait)
 	a.none = v == "none"
-	if a.wanted = x.Query.Has(ParamAwait) && !a.none; !a.wanted {
+	a.wanted = x.Query.Has(ParamAwait) && !a.none
+	if !a.wanted {
 		return a, nil
 	}
 	if a.wait, err = x.siteWait(); err != nil {

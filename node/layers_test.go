@@ -50,7 +50,8 @@ func assembledGraph() (g graph, functions []string) {
 	components := map[reflect.Type]reflect.Value{}
 	for layer := reflect.ValueOf(&n.stack).Elem(); layer.IsValid(); layer = layer.FieldByName("Layer") {
 		for field, value := range layer.Fields() {
-			if c := reflect.Indirect(value); !field.Anonymous {
+			c := reflect.Indirect(value)
+			if !field.Anonymous {
 				components[c.Type()] = c
 			}
 		}

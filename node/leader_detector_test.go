@@ -282,7 +282,8 @@ func TestFailureDetector_ExcludesLearners(t *testing.T) {
 			t.Errorf("asked, a learner finds %+v, %v", theirs, err)
 		}
 		keepsTerm(t, leader, term, time.Second)
-		if p.mu.Lock(); p.tell != nil || p.stood.Load() > 0 {
+		p.mu.Lock()
+		if p.tell != nil || p.stood.Load() > 0 {
 			t.Error("a learner watches the leader, or stood")
 		}
 		p.mu.Unlock()

@@ -209,7 +209,8 @@ func TestLinks_PreferredVoterWithAFaultyLinkDoesNotTakeLeadershipBack(t *testing
 	long.Skip(t)
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *node.Config) {
-			if cfg.LeaderHoldOff = time.Second; cfg.Self.Name == "n1" {
+			cfg.LeaderHoldOff = time.Second
+			if cfg.Self.Name == "n1" {
 				cfg.LeaderPriority = 1
 			}
 		})

@@ -62,7 +62,8 @@ type lateTransfers struct{ node.State }
 
 func (s lateTransfers) ReceiveTransfer(ctx context.Context, r io.Reader) (command.CatchUp, error) {
 	c, err := s.State.ReceiveTransfer(ctx, r)
-	if applied, _ := s.Applied(); err == nil {
+	applied, _ := s.Applied()
+	if err == nil {
 		err = s.WaitApplied(ctx, applied+10)
 	}
 	return c, err

@@ -24,7 +24,8 @@ func TestDivergence_KeepsTheReplicaUntilItsChangesAreSetAside(t *testing.T) {
 		var attempts atomic.Int32
 		var hasRoom atomic.Bool
 		e1.cfg.SetAside = func(context.Context, uint64) error {
-			if attempts.Add(1); !hasRoom.Load() {
+			attempts.Add(1)
+			if !hasRoom.Load() {
 				return syscall.ENOSPC
 			}
 			return nil
@@ -72,7 +73,8 @@ func TestLearner_RecognizesARollbackAfterCompaction(t *testing.T) {
 				for _, name := range home {
 					c.members[name].stop()
 				}
-				if time.Sleep(time.Minute); tc.rolledBack {
+				time.Sleep(time.Minute)
+				if tc.rolledBack {
 					rollBack()
 				}
 				for _, name := range home {
@@ -133,7 +135,8 @@ func TestRepair_SetsLostChangesAsideBeforeItFetchesAnything(t *testing.T) {
 			return syscall.ENOSPC
 		}
 		e1.start()
-		if time.Sleep(time.Minute); !tried.Load() || replaced.Load() || s.copies.Load() > 0 {
+		time.Sleep(time.Minute)
+		if !tried.Load() || replaced.Load() || s.copies.Load() > 0 {
 			t.Errorf("tried to save the changes: %v; replaced the state: %v; partial transfers: %d", tried.Load(), replaced.Load(), s.copies.Load())
 		}
 	})

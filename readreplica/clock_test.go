@@ -131,7 +131,8 @@ func TestRead_NeverUnderstatesStalenessUnderClockFaults(t *testing.T) {
 						refused++
 						continue
 					}
-					if answered++; err != nil || !info.StalenessKnown {
+					answered++
+					if err != nil || !info.StalenessKnown {
 						t.Fatalf("%+v, %v", info, err)
 					}
 					if before := sent.Add(-info.Staleness); seen < n.written(before) {

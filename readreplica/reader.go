@@ -357,7 +357,8 @@ func (r *Reader) info(asOf node.Instant, known bool) command.ReadInfo {
 	info.History, info.WrongCluster = r.node.Divergences(), !info.KnownLeader && r.node.WrongCluster()
 	contact, heard := r.node.LastContact()
 	if known {
-		if info.Staleness = age(asOf, r.clock); info.Staleness > contact+contactSlack && r.node.Learner() {
+		info.Staleness = age(asOf, r.clock)
+		if info.Staleness > contact+contactSlack && r.node.Learner() {
 			contact = info.Staleness
 		}
 	} else {

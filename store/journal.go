@@ -158,7 +158,8 @@ func (r *pageReader) endRevision() error {
 	if r.changes == 0 {
 		return nil
 	}
-	if r.scratch = r.sum.Sum(r.scratch[:0]); command.Lineage(r.scratch) != r.header.Lineage {
+	r.scratch = r.sum.Sum(r.scratch[:0])
+	if command.Lineage(r.scratch) != r.header.Lineage {
 		return command.ErrCorrupt.With("the lineage of revision %d does not follow from the one before", r.rev)
 	}
 	if r.revision != nil {

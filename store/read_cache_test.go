@@ -88,10 +88,12 @@ func TestReadCache_IsBoundedAndReleased(t *testing.T) {
 	}
 	file.TrimCache()
 	warmCache(t, s, "0", value) // the full cache did not have this key
-	if file.TrimCache(); file.Cache.Load() == nil {
+	file.TrimCache()
+	if file.Cache.Load() == nil {
 		t.Error("a cache in use was dropped")
 	}
-	if file.TrimCache(); file.Cache.Load() != nil {
+	file.TrimCache()
+	if file.Cache.Load() != nil {
 		t.Error("an unused cache was kept")
 	}
 }
@@ -130,7 +132,8 @@ func TestReadCache_CopiesBorrowedValues(t *testing.T) {
 		_, _ = v.Get("lent")
 	}
 	cached, _ := v.file.Cache().Get("lent")
-	if wantValue(t, cached, nil, "value"); &cached.Value[0] == &borrowed.Value[0] {
+	wantValue(t, cached, nil, "value")
+	if &cached.Value[0] == &borrowed.Value[0] {
 		t.Error("the cached value refers to the file")
 	}
 }

@@ -39,7 +39,8 @@ func resourceOf(key string) (accounting.Resource, bool) {
 func chargeRecord(r accounting.Resource, rec *command.Record, author []byte, sign int64, fn func(accounting.Charge)) {
 	c := accounting.Charge{Resource: r, Author: author, Bytes: sign * int64(len(rec.Key)+len(rec.Value))}
 	if r == accounting.ResourceLogins {
-		if c.Token = accounting.TokenOf(rec.Key[len(SpaceSettings):], rec.Value); c.Token == nil {
+		c.Token = accounting.TokenOf(rec.Key[len(SpaceSettings):], rec.Value)
+		if c.Token == nil {
 			return
 		}
 	}

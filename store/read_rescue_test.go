@@ -44,7 +44,8 @@ func TestSettings_SurviveAnyTornPageAndNeverComeFromAnOutdatedSpare(t *testing.T
 			}
 		})
 		mustFlush(t, s)
-		if s.renewSpare(); round == 0 {
+		s.renewSpare()
+		if round == 0 {
 			outdated = read(datadir.StateSpareFile)
 		}
 	}

@@ -78,7 +78,8 @@ func (v *View) ScanVersions(sel command.Versions, fn func(command.Change) bool) 
 	if err := v.checkReadable(sel.Revision); err != nil {
 		return err
 	}
-	if sel.Oldest = min(max(sel.Oldest, v.OldestRevision()), sel.Revision); sel.Oldest < v.floor {
+	sel.Oldest = min(max(sel.Oldest, v.OldestRevision()), sel.Revision)
+	if sel.Oldest < v.floor {
 		return v.errNotBackfilled(sel.Oldest)
 	}
 	s := versionScan{v: v, sel: sel, back: v.lookback(sel.Revision), fn: fn}

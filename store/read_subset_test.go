@@ -226,7 +226,8 @@ func (p *edgePair) reads(m *View, served command.Subset) map[string]func(compare
 	}
 	rev, to := revision(), revision()
 	from := command.EndOf(rev)
-	if c := p.log[len(p.log)-1-r.IntN(min(len(p.log), 30))]; r.IntN(2) == 0 {
+	c := p.log[len(p.log)-1-r.IntN(min(len(p.log), 30))]
+	if r.IntN(2) == 0 {
 		from = c.At
 	}
 	sel, page := command.Versions{Oldest: revision(), Revision: to, Prefix: prefix, From: after, To: []string{"", p.key()}[r.IntN(2)]}, 1+r.IntN(5)
@@ -495,7 +496,8 @@ func TestScanTouched_NamesWhatEdgesNeed(t *testing.T) {
 func TestScanTouched_DoesNotAllocateForEachChange(t *testing.T) {
 	s := openTestState(t, StateConfig{})
 	for i := range 1000 {
-		if putKey(t, s, fmt.Sprint("key/", i), "value"); i == 500 {
+		putKey(t, s, fmt.Sprint("key/", i), "value")
+		if i == 500 {
 			mustFlush(t, s)
 		}
 	}

@@ -91,7 +91,8 @@ func TestWatch_FiresOnce(t *testing.T) {
 		}
 		again, stopAgain := s.Watch(target)
 		stop()
-		if putKey(t, s, "other", fmt.Sprint(i)); woken(again) {
+		putKey(t, s, "other", fmt.Sprint(i))
+		if woken(again) {
 			t.Errorf("it is woken again by change %d", i)
 		}
 		stopAgain()

@@ -65,7 +65,8 @@ func newDeepState(t *testing.T) *deepState {
 			if err != nil {
 				return err
 			}
-			if d.types[id] = info.Type; info.Type == "branch" {
+			d.types[id] = info.Type
+			if info.Type == "branch" {
 				d.branches = append(d.branches, id)
 			}
 			if info.Type != "free" {

@@ -230,11 +230,13 @@ func TestScrub_FindsCorruptionSoonAfterRestart(t *testing.T) {
 				s = next
 				eventually(t, "a complete pass", func() bool { return !s.Stats().Scrubbed.IsZero() })
 			}
-			if restart(); len(s.Corruptions()) > 0 {
+			restart()
+			if len(s.Corruptions()) > 0 {
 				t.Fatalf("found %+v in a sound file", s.Corruptions())
 			}
 			flipIn(t, s, "value-123-")
-			if restart(); len(s.Corruptions()) == 0 {
+			restart()
+			if len(s.Corruptions()) == 0 {
 				t.Error("the corruption was not found")
 			}
 		})

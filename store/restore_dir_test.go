@@ -36,7 +36,8 @@ func sourceOf(t *testing.T, s *State, snapshot []byte, revision uint64) restore.
 	return restore.Source{
 		Replay: func(fn func(*command.Change) error) (snapfile.Info, error) {
 			info, err := snapfile.Replay(bytes.NewReader(snapshot), fn)
-			if info.Revision = s.Revision(); err == nil {
+			info.Revision = s.Revision()
+			if err == nil {
 				_, err = ReadPage(page, at, s.Revision(), fn, nil)
 			}
 			return info, err

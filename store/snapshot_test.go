@@ -255,7 +255,8 @@ func TestSpoolRestore_KeepsCurrentSessionsAndLocks(t *testing.T) {
 	}
 	s := openTestState(t, StateConfig{})
 	now, held := spool(s)
-	if restoreInto(t, s, now); len(held.Sessions) > 0 || !maps.Equal(holders(s), map[string]string{"lock/a": " s1", "lock/b": " s1"}) {
+	restoreInto(t, s, now)
+	if len(held.Sessions) > 0 || !maps.Equal(holders(s), map[string]string{"lock/a": " s1", "lock/b": " s1"}) {
 		t.Errorf("where nobody holds anything: %+v, %q", held, holders(s))
 	}
 

@@ -40,7 +40,8 @@ func FuzzStoreAgainstModel(f *testing.F) {
 	r := rand.New(rand.NewPCG(1, 2))
 	long := make([]byte, 300)
 	for i := range long {
-		if long[i] = byte(r.IntN(200)); r.IntN(4) == 0 {
+		long[i] = byte(r.IntN(200))
+		if r.IntN(4) == 0 {
 			long[i] = opFlush + byte(r.IntN(opLast-opFlush))
 		}
 	}

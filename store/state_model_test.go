@@ -400,7 +400,8 @@ func (m *model) checkPast(t *testing.T, v *View, rev uint64, r *rand.Rand) {
 	for i := len(m.log) - 1; i >= 0; i-- {
 		if c := m.log[i]; c.key == key && (c.rev >= m.oldest || !c.deleted) {
 			c.entry = 0
-			if want = append(want, c); c.rev <= m.oldest {
+			want = append(want, c)
+			if c.rev <= m.oldest {
 				break
 			}
 		} else if c.key == key {

@@ -101,7 +101,8 @@ func (o *overlay) loadQuotas(m *schema.Meta, known *quotaTable) (quotaTable, err
 		if bad = json.Unmarshal(rec.Value, &stored); bad != nil {
 			bad = command.ErrCorrupt.With("quota %q: %v", q.Prefix, bad)
 		}
-		if q.QuotaLimits, q.PerSite = stored.QuotaLimits, stored.PerSite; q.PerSite {
+		q.QuotaLimits, q.PerSite = stored.QuotaLimits, stored.PerSite
+		if q.PerSite {
 			t.sites.quotas = append(t.sites.quotas, q)
 		} else {
 			t.parents = append(t.parents, t.innermost(q.Prefix))

@@ -103,7 +103,8 @@ func TestSetAside_SavesTheChangesAroundACorruptRecord(t *testing.T) {
 			setKey(t, b, "b", "to be corrupted")
 			setKey(t, b, "c", "x")
 		})
-		if last := putKey(t, s, "last", "x"); compacted {
+		last := putKey(t, s, "last", "x")
+		if compacted {
 			inOneEntry(t, s, func(b *Batch) { b.Compact(last) })
 		}
 		mustFlush(t, s)
@@ -113,7 +114,8 @@ func TestSetAside_SavesTheChangesAroundACorruptRecord(t *testing.T) {
 			t.Fatalf("%+v, %v", a, err)
 		}
 		got := asideLinesOf(t, path)
-		if slices.Sort(got); !slices.Equal(got, []string{"put a=x", "put c=x", "put first=x", "put last=x"}) {
+		slices.Sort(got)
+		if !slices.Equal(got, []string{"put a=x", "put c=x", "put first=x", "put last=x"}) {
 			t.Errorf("compacted %v: %q", compacted, got)
 		}
 	}

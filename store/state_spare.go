@@ -112,7 +112,8 @@ func (s *State) appendToSpare(l *memtable) {
 		err = cmp.Or(err, f.Sync(), f.Close())
 	}
 	s.spare.written()
-	if s.spare.room -= len(page); err != nil || s.spare.room < 0 {
+	s.spare.room -= len(page)
+	if err != nil || s.spare.room < 0 {
 		s.outdateSpare()
 	}
 }

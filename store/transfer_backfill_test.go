@@ -750,8 +750,11 @@ func TestBackfill_RandomOperationsKeepReplicaEqual(t *testing.T) {
 				syncState(t, from, to)
 				if to.HistoryFrom() == 0 {
 					wantSame(t, from, to)
-				} else if without++; allPointers(t, from) != allPointers(t, to) {
-					t.Error("keys differ")
+				} else {
+					without++
+					if allPointers(t, from) != allPointers(t, to) {
+						t.Error("keys differ")
+					}
 				}
 				wantNoCorruption(t, to)
 			}

@@ -83,7 +83,8 @@ func TestTransfer_DefersNoBacklog(t *testing.T) {
 			syncState(t, from, to)
 			switch reason {
 			case "journal":
-				if to.NoteJournal("j"); to.FeedsJournal() {
+				to.NoteJournal("j")
+				if to.FeedsJournal() {
 					t.Error("the learner feeds a journal that the cluster does not have")
 				}
 				putKey(t, from, SpaceSettings+command.SettingsOfJournals+"j", "{}")
@@ -95,7 +96,8 @@ func TestTransfer_DefersNoBacklog(t *testing.T) {
 			case "wear":
 				to.addWear(wearRate * int64(wearCredit.Seconds()))
 				writeBacklog(t, from, 1)
-				if syncState(t, from, to); to.Backfilled() {
+				syncState(t, from, to)
+				if to.Backfilled() {
 					t.Fatal("the last transfer within the limit omitted no history")
 				}
 				to.addWear(60 * wearRate) // outlasts the test
@@ -111,7 +113,8 @@ func TestTransfer_DefersNoBacklog(t *testing.T) {
 			if reason == "other history" { // the first stream ends at the first record that differs
 				_, _ = to.ReceiveTransfer(t.Context(), bytes.NewReader(transferFor(t, from, to.TransferRequest(false))))
 			}
-			if syncState(t, from, to); !to.Backfilled() {
+			syncState(t, from, to)
+			if !to.Backfilled() {
 				t.Error("the transfer omitted history")
 			}
 		})
@@ -225,7 +228,8 @@ func TestChangesAfter_CrossesBacklogOfOtherKeys(t *testing.T) {
 				seen = deleted - 1
 			}
 			syncState(t, from, to)
-			if compactAll(t, to); event == "restart" {
+			compactAll(t, to)
+			if event == "restart" {
 				to = reopen(t, to)
 			}
 			v, err := to.view()

@@ -148,7 +148,8 @@ func (l *lowestPositions) add(p schema.Position) {
 	if p.Less(l.from) || !p.Less(l.below) || p.IsZero() {
 		return
 	}
-	if l.all = append(l.all, p); len(l.all) == 2*positionsPerPass {
+	l.all = append(l.all, p)
+	if len(l.all) == 2*positionsPerPass {
 		l.below = l.sorted()[positionsPerPass]
 		l.all = l.all[:positionsPerPass]
 	}

@@ -137,7 +137,8 @@ func TestTransfer_KeepsHistoryOfReplacedState(t *testing.T) {
 			putKey(t, from, "menu", fmt.Sprint(i, strings.Repeat("x", 50<<10)))
 		}
 		to := openTestState(t, StateConfig{PresentFirst: true, Replaces: old})
-		if syncState(t, from, to); to.Backfilled() == behind {
+		syncState(t, from, to)
+		if to.Backfilled() == behind {
 			t.Errorf("far behind: %v, has the history: %v", behind, to.Backfilled())
 		}
 	}

@@ -21,7 +21,8 @@ import (
 type failingWriter struct{ left int }
 
 func (w *failingWriter) Write(b []byte) (int, error) {
-	if w.left -= len(b); w.left < 0 {
+	w.left -= len(b)
+	if w.left < 0 {
 		return 0, io.ErrClosedPipe
 	}
 	return len(b), nil

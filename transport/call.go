@@ -351,7 +351,8 @@ func (l *callLink) checkIdle() (unused bool, err error) {
 	if (l.to.id == "" || l.bulk) && l.shaper != nil {
 		limit = wanAddrIdle
 	}
-	if l.idle += l.t.cfg.PingInterval; l.idle >= limit || l.retired.Load() {
+	l.idle += l.t.cfg.PingInterval
+	if l.idle >= limit || l.retired.Load() {
 		l.err, l.maySent = errIdle, l.base
 		return true, errIdle
 	}

@@ -109,7 +109,8 @@ func (l *servedLink) checkCluster() error {
 		return nil
 	}
 	own := l.t.hello().ClusterID
-	if l.sameCluster = own == l.remote.ClusterID; !l.sameCluster && own != "" {
+	l.sameCluster = own == l.remote.ClusterID
+	if !l.sameCluster && own != "" {
 		return command.ErrWrongCluster.With("%s is in cluster %s, and this node has joined cluster %s", l.remote.Name, l.remote.ClusterID, own)
 	}
 	return nil

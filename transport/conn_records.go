@@ -145,7 +145,8 @@ func (r *recordReader) next() (size int, err error) {
 		return size, nil
 	}
 	bytes := r.buf[recordHead:size]
-	if r.sum = recordSum(r.sum, r.buf[:4], bytes); r.sum != binary.BigEndian.Uint32(r.buf[4:]) {
+	r.sum = recordSum(r.sum, r.buf[:4], bytes)
+	if r.sum != binary.BigEndian.Uint32(r.buf[4:]) {
 		return 0, errCorruptInTransit
 	}
 	r.plain, r.buf = bytes, r.buf[size:]

@@ -54,7 +54,8 @@ func TestRecords_RoundTripWithPartialWrites(t *testing.T) {
 		sent = append(sent, b...)
 		for done := 0; done < len(b); {
 			n, err := out.write(line, b[done:], &taken)
-			if done += n; err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
+			done += n
+			if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
 				t.Fatal(err)
 			}
 		}

@@ -318,7 +318,8 @@ func TestWindow_StaysSmallOnAVerySlowLink(t *testing.T) {
 	for i := range 300 {
 		rtt := distance + time.Duration(w.bytes())*time.Second/perSecond
 		now = now.Add(rtt)
-		if w.adjust(now, rtt, distance, true); i > 20 && w.bytes() > 2*minWindow {
+		w.adjust(now, rtt, distance, true)
+		if i > 20 && w.bytes() > 2*minWindow {
 			t.Fatalf("after %d round trips the window has %d bytes", i, w.bytes())
 		}
 	}
@@ -464,7 +465,8 @@ func TestWindow_RestartsAfterIdlenessOrFailure(t *testing.T) {
 	} {
 		now := time.Now()
 		p := peer{window: window{size: maxWindow, used: now}}
-		if p.otherSite.Store(true); c.fails {
+		p.otherSite.Store(true)
+		if c.fails {
 			p.slowStart()
 		}
 		for d := time.Second; d < 2*speedLifetime; d += time.Second {

@@ -94,7 +94,8 @@ func incompressible(n int) []byte {
 
 func TestEdgeLink_MatchesResponsesAndErrorsToConcurrentCalls(t *testing.T) {
 	handle := func(_ context.Context, method uint8, req []byte) ([]byte, error) {
-		if time.Sleep(time.Duration(10-method) * time.Millisecond); method == 5 {
+		time.Sleep(time.Duration(10-method) * time.Millisecond)
+		if method == 5 {
 			return nil, command.ErrOutsideSubset
 		}
 		return append(req, method), nil
@@ -145,7 +146,8 @@ func TestEdgeLink_NeverDeliversCorruptData(t *testing.T) {
 				return req, nil
 			}
 			withEdgePair(t, false, handle, func(t *testing.T, p edgePair) {
-				if corrupt = func() { p.net.SetLink("shop", simnet.Link{Spoil: 1}) }; corruptRequest {
+				corrupt = func() { p.net.SetLink("shop", simnet.Link{Spoil: 1}) }
+				if corruptRequest {
 					corrupt()
 				}
 				_, err := p.Call(t.Context(), 1, sent, 0)
@@ -256,10 +258,12 @@ func TestEdgeLink_BothSidesGiveUpAnIdleLinkThatIsCut(t *testing.T) {
 	withEdgePair(t, false, echoEdge, func(t *testing.T, p edgePair) {
 		p.net.Block([]simnet.Direction{{From: "edge", To: "up"}, {From: "up", To: "edge"}})
 		began := time.Now()
-		if <-p.Done(); time.Since(began) > 8*time.Second {
+		<-p.Done()
+		if time.Since(began) > 8*time.Second {
 			t.Errorf("the edge has given up after %v", time.Since(began))
 		}
-		if err := <-p.served; time.Since(began) > edgeAbandonedAfter {
+		err := <-p.served
+		if time.Since(began) > edgeAbandonedAfter {
 			t.Errorf("the upstream has given up after %v with %v", time.Since(began), err)
 		}
 	})
@@ -313,7 +317,8 @@ func TestEdgeLink_RetireWaitsForPendingCalls(t *testing.T) {
 		}
 	})
 	withEdgePair(t, false, handle, func(t *testing.T, p edgePair) {
-		if p.Retire(); p.Err() == nil {
+		p.Retire()
+		if p.Err() == nil {
 			t.Error("an idle link has stayed open")
 		}
 	})

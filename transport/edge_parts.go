@@ -93,7 +93,8 @@ func (w *partWindow) tryReserve() bool {
 	defer w.mu.Unlock()
 	now := time.Now()
 	old, _ := slices.BinarySearchFunc(w.recent, now.Add(-w.roundTrip.get()-maxQueueDelay), time.Time.Compare)
-	if w.recent = w.recent[old:]; len(w.underWay) >= max(len(w.recent), minPartsUnderWay) {
+	w.recent = w.recent[old:]
+	if len(w.underWay) >= max(len(w.recent), minPartsUnderWay) {
 		return false
 	}
 	w.underWay = append(w.underWay, now)
@@ -127,7 +128,8 @@ func (r *edgeReader) assemble(f *edgeFrame) (complete bool, err error) {
 		if len(f.body) != edgePartSize {
 			return false, errors.New("the other node has sent a part of the wrong size")
 		}
-		if r.partBytes += len(f.body); r.partBytes > maxCall {
+		r.partBytes += len(f.body)
+		if r.partBytes > maxCall {
 			return false, errTooLarge
 		}
 		r.parts[f.id] = append(r.parts[f.id], f.body...)
@@ -138,7 +140,8 @@ func (r *edgeReader) assemble(f *edgeFrame) (complete bool, err error) {
 		return false, nil
 	case edgeRequest, edgeResponse, edgeError:
 		if parts := r.takeParts(f.id); parts != nil {
-			if f.body = append(parts, f.body...); len(f.body) > maxCall {
+			f.body = append(parts, f.body...)
+			if len(f.body) > maxCall {
 				return false, errTooLarge
 			}
 		}

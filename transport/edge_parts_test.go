@@ -38,7 +38,8 @@ func TestEdgeLink_LargeCallsLeaveRoomForSmallOnes(t *testing.T) {
 		for ctx := within(t, 100*time.Second); pending > 0; {
 			select {
 			case err := <-results:
-				if pending--; err != nil {
+				pending--
+				if err != nil {
 					t.Fatal(err)
 				}
 			case <-time.After(time.Second):

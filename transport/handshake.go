@@ -280,7 +280,8 @@ func (t *Transport) acceptHandshake(c *conn, theirs greeting) (err error) {
 		_, _ = writeGreeting(c, p, mine) // the connection is rejected even if this write fails
 		return err
 	}
-	if mine.Probe = theirs.Probe; mine.Probe {
+	mine.Probe = theirs.Probe
+	if mine.Probe {
 		c.purpose |= purposeProbe
 	}
 	mine.Resumes = c.purpose == purposeRaft

@@ -149,7 +149,8 @@ func TestServeRaft_RejectsImpersonationAndCorruptEntries(t *testing.T) {
 		req := replication(c.leader, 3, 7, []byte("a"))
 		req.Entries[0].Extensions = logentry.Seal([]byte(c.sealed))
 		var resp raft.AppendEntriesResponse
-		if err := n1.AppendEntries("n2", "n2", req, &resp); resp.Success != c.taken {
+		err := n1.AppendEntries("n2", "n2", req, &resp)
+		if resp.Success != c.taken {
 			t.Errorf("%+v: %+v, %v", c, resp, err)
 		}
 	}

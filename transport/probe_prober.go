@@ -79,7 +79,8 @@ func (p *prober) record(state peerproto.LinkState, err error, began time.Time) t
 	defer m.mu.Unlock()
 	r, was := p.result, p.result.State
 	if state.Faulty() {
-		if p.failures++; p.failures == 1 {
+		p.failures++
+		if p.failures == 1 {
 			p.began, p.failed = began, now
 			return 0
 		}

@@ -127,7 +127,8 @@ func TestPrune_ForgetsOnlyInactiveNonMembers(t *testing.T) {
 	}
 	a.Learn("mentioned", "127.0.0.1:1")
 	isMember := func(id string) bool { return id == "member" }
-	if a.Prune(isMember); len(a.Peers()) != 4 {
+	a.Prune(isMember)
+	if len(a.Peers()) != 4 {
 		t.Errorf("after one call, %d peers are left, want all 4", len(a.Peers()))
 	}
 	a.Prune(isMember)

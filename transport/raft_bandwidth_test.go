@@ -37,7 +37,8 @@ func TestYieldToLog_WaitsOnlyWhileReplicationIsDelayed(t *testing.T) {
 		for took, want := range map[time.Duration]time.Duration{time.Second / 2: 0, time.Minute: 2 * time.Second} {
 			began := time.Now()
 			c.peer.bandwidth.record(began, minAppendBytes, took, 0)
-			if c.yieldToLog(); time.Since(began) != want {
+			c.yieldToLog()
+			if time.Since(began) != want {
 				t.Errorf("after a request of %v, the transfer has waited for %v", took, time.Since(began))
 			}
 		}

@@ -34,7 +34,8 @@ func TestBenchCommand_RunsAgainstACluster(t *testing.T) {
 		}
 		for _, o := range res.Operations {
 			// A stale read at a learner may miss a key that has only just been created.
-			if delete(o.Errors, "no such key"); o.Count == 0 || len(o.Errors) > 0 || o.OutcomeUnknown > 0 || o.Milliseconds.Max <= 0 {
+			delete(o.Errors, "no such key")
+			if o.Count == 0 || len(o.Errors) > 0 || o.OutcomeUnknown > 0 || o.Milliseconds.Max <= 0 {
 				t.Errorf("%s: %+v", name, o)
 			}
 		}

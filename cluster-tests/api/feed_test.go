@@ -169,7 +169,8 @@ func TestFeed_DeliversEachChangeOnceUnderFaults(t *testing.T) {
 				default:
 					kept[i][e.Record.Key] = string(e.Record.Value)
 				}
-				if at = e.Index; strings.HasSuffix(e.Record.Key, lastKey) {
+				at = e.Index
+				if strings.HasSuffix(e.Record.Key, lastKey) {
 					return enough
 				}
 				return nil

@@ -41,7 +41,8 @@ func TestCLI_Quotas(t *testing.T) {
 	n := c.Nodes[0]
 	reply, err := http.DefaultClient.Do(harness.Request(t, http.MethodPut, "http://"+n.HTTP+"/v1/kv/team/d", ""))
 	c.Must(err)
-	if reply.Body.Close(); reply.StatusCode != http.StatusInsufficientStorage {
+	reply.Body.Close()
+	if reply.StatusCode != http.StatusInsufficientStorage {
 		t.Errorf("got the status %d", reply.StatusCode)
 	}
 	if _, metrics, err := harness.Get(t.Context(), n, "/metrics"); !strings.Contains(string(metrics), `holdfast_quota_used_ratio{prefix="team/"} 1`) {

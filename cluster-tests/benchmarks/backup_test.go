@@ -84,7 +84,8 @@ func importRandom(c *harness.Cluster, keys, size int) time.Duration {
 	random := mathrand.NewChaCha8([32]byte([]byte(rand.Text() + rand.Text())))
 	_, err := api.Import(c.T.Context(), func(yield func(client.Pair, error) bool) {
 		for i := range keys {
-			if _, _ = random.Read(value); !yield(client.Pair{Key: fmt.Sprintf("key/%08d", i), Value: value}, nil) {
+			_, _ = random.Read(value)
+			if !yield(client.Pair{Key: fmt.Sprintf("key/%08d", i), Value: value}, nil) {
 				return
 			}
 		}

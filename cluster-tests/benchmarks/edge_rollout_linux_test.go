@@ -180,7 +180,8 @@ func (p *siteProgram) run(ctx context.Context, t *testing.T, site int, edge *cli
 		return err
 	}
 	for deadline := time.Now().Add(rolloutLimit); retry.Sleep(ctx, 250*time.Millisecond); {
-		if err := edge.Follow(ctx, p.prefix, apply, client.Stale()); ctx.Err() == nil && time.Now().After(deadline) {
+		err := edge.Follow(ctx, p.prefix, apply, client.Stale())
+		if ctx.Err() == nil && time.Now().After(deadline) {
 			t.Errorf("cannot follow %s: %v", p.prefix, err)
 			return
 		}

@@ -102,7 +102,8 @@ func measureEdgeMemory(t *testing.T) {
 		c.Must(err)
 	}
 	listed, err := harness.KeysUnder(edge, "config/", "consistent")
-	if c.Must(err); len(listed) != keys {
+	c.Must(err)
+	if len(listed) != keys {
 		t.Fatalf("the edge has %d keys", len(listed))
 	}
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", edge.Proc.Pid))

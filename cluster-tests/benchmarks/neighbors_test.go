@@ -44,7 +44,8 @@ func (c teamClient) send(ctx context.Context, r teamRequest, out io.Writer) int 
 	if err != nil {
 		panic(err)
 	}
-	if req.Header.Set("X-Consul-Token", c.token); r.once != "" {
+	req.Header.Set("X-Consul-Token", c.token)
+	if r.once != "" {
 		req.Header.Set("Idempotency-Key", r.once)
 	}
 	res, err := c.http.Do(req)

@@ -436,7 +436,8 @@ func (c *dataCall) putTree() error {
 func (c *dataCall) txn(verb command.Verb, prefix string) error {
 	ops := make([]client.TxnOp, c.size)
 	for i := range ops {
-		if ops[i] = (client.TxnOp{Verb: verb, Key: fmt.Sprint(prefix, i)}); verb.Writes() {
+		ops[i] = (client.TxnOp{Verb: verb, Key: fmt.Sprint(prefix, i)})
+		if verb.Writes() {
 			ops[i].Value, ops[i].TTL = jsonDocument(valueSizes[0]), c.ttl
 		}
 		if verb == command.VerbCAS {

@@ -92,7 +92,8 @@ func (c *comparison) markdown() string {
 		fmt.Fprintf(&b, "%s was not measured.\n", name)
 	}
 	for _, m := range metrics {
-		if c.table(&b, m); m.picture && len(c.with(m)) > 0 {
+		c.table(&b, m)
+		if m.picture && len(c.with(m)) > 0 {
 			fmt.Fprintf(&b, "\n![%s](%s)\n", m.title, pictureLink+m.file())
 		}
 	}

@@ -151,7 +151,8 @@ func syncedWriteRate(t *testing.T, files int) float64 {
 				}
 				written.Add(int64(len(piece)))
 			}
-			if _ = f.Close(); err != nil {
+			_ = f.Close()
+			if err != nil {
 				t.Error(err)
 			}
 		})

@@ -259,7 +259,8 @@ func (s *scaleCluster) measureFirstCopy() {
 		defer tick.Stop()
 		var err error
 		if f, err = harness.Drive(scaleTimeout, 8, s.Voters(), func(int, int) []byte {
-			if <-tick.C; ctx.Err() != nil {
+			<-tick.C
+			if ctx.Err() != nil {
 				return nil
 			}
 			return s.randomWrite()

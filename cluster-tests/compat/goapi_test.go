@@ -47,7 +47,8 @@ func loadAPI(t *testing.T, tree string) goAPI {
 			Standard        bool
 		}
 		check(t, d.Decode(&p))
-		if loaded[p.ImportPath] = standard[p.ImportPath]; loaded[p.ImportPath] != nil {
+		loaded[p.ImportPath] = standard[p.ImportPath]
+		if loaded[p.ImportPath] != nil {
 			continue
 		}
 		var files []*ast.File

@@ -33,7 +33,8 @@ type member struct {
 // start assembles a member from the bottom up: the disk, the transport, the node, the read modes and the API.
 func start(t *testing.T, network *simnet.Network, name, site string, role command.Role) *member {
 	check := func(err error) {
-		if t.Helper(); err != nil {
+		t.Helper()
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

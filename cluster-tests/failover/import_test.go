@@ -166,7 +166,8 @@ func (job *packageImport) reach(part float64) {
 // hit a running import.
 func (job *packageImport) await(part float64) {
 	job.t.Helper()
-	if job.reach(part); len(job.ended) > 0 {
+	job.reach(part)
+	if len(job.ended) > 0 {
 		job.t.Errorf("the import ended before the fault at %.0f %%", 100*part)
 	}
 }

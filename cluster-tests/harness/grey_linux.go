@@ -39,7 +39,8 @@ func NewGreyHosts(l *Lab, encrypted bool) *GreyHosts {
 	}
 	g := &GreyHosts{lab: l, encrypted: encrypted}
 	for _, h := range l.Hosts {
-		if g.Unsupported = h.nft(rules); g.Unsupported != nil {
+		g.Unsupported = h.nft(rules)
+		if g.Unsupported != nil {
 			fmt.Printf("SKIPPED: grey faults need nftables with conntrack, limits and payload matching: %v\n", g.Unsupported)
 			break
 		}

@@ -46,7 +46,8 @@ func FreePort(t testing.TB) string {
 		}
 	}
 	for range PortBlock {
-		if ports.next++; ports.next >= ports.first+PortBlock {
+		ports.next++
+		if ports.next >= ports.first+PortBlock {
 			ports.next = ports.first + 1
 		}
 		addr := fmt.Sprintf("127.0.0.1:%d", ports.next)

@@ -111,7 +111,8 @@ func (t *Traffic) Leave(n *Node) {
 	t.c.T.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), workload.RequestTimeout)
 	defer cancel()
-	if t.Env.Exclude(ctx, t.Node(n)); ctx.Err() != nil {
+	t.Env.Exclude(ctx, t.Node(n))
+	if ctx.Err() != nil {
 		t.c.T.Fatalf("clients go on waiting for %s", n)
 	}
 }

@@ -339,7 +339,8 @@ func (r round) run(t, disks *testing.T) {
 			found = run.Check()
 		}
 		page.edit(func() {
-			if page.Anomalies = found; t.Failed() && len(found)+len(page.Problems) == 0 {
+			page.Anomalies = found
+			if t.Failed() && len(found)+len(page.Problems) == 0 {
 				page.Problems = []string{"The run has failed outside the checkers. The test's output says why."}
 			}
 			page.Interrupted = t.Skipped()
@@ -397,7 +398,8 @@ func (r round) run(t, disks *testing.T) {
 	err = fault.Run(ctx, s, fault.Monitored(plan, monitor), func(f fault.Record) {
 		name := f.Fault
 		if errors.Is(f.Err, fault.ErrMissed) {
-			if name += " (missed)"; r.script != nil {
+			name += " (missed)"
+			if r.script != nil {
 				fail("the fault " + f.Fault + " has not acted: " + describeFault(f))
 			}
 		}

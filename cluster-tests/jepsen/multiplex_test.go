@@ -69,7 +69,8 @@ func shareConnections(t *testing.T, nodes []*workload.Node) {
 		n.Client = &http.Client{Transport: sharingTransport{pool, &shared}}
 	}
 	t.Cleanup(func() {
-		if t.Logf("%d answers came over shared connections", shared.Load()); shared.Load() == 0 {
+		t.Logf("%d answers came over shared connections", shared.Load())
+		if shared.Load() == 0 {
 			t.Fail()
 		}
 	})

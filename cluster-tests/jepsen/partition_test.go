@@ -60,7 +60,8 @@ func withPlantedBug(t *testing.T, name string) harness.Option {
 	for _, bug := range plantedBugs {
 		names = append(names, bug.name)
 	}
-	if slices.Sort(names); !slices.Contains(names, name) {
+	slices.Sort(names)
+	if !slices.Contains(names, name) {
 		t.Fatalf("there is no planted bug %q; choose one of %v", name, slices.Compact(names))
 	}
 	fmt.Printf("Building Holdfast with the bug %s. The test should fail.\n", name)

@@ -33,7 +33,8 @@ var netnsRuntime = platform{
 	},
 	start: func(t, volumes testing.TB, s setup) testbed {
 		placed, trips := slices.Clone(s.nodes), map[string]time.Duration{"dc2": s.spread, "dc3": s.spread}
-		if maps.Copy(trips, s.trips); s.spread > 0 {
+		maps.Copy(trips, s.trips)
+		if s.spread > 0 {
 			placed[1].Site, placed[2].Site = "dc2", "dc3"
 		}
 		l := harness.NewLab(t, placed)

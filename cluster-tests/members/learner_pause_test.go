@@ -145,7 +145,8 @@ func TestLearner_ReceivesLargeValueUnderRateLimit(t *testing.T) {
 		if !ok || s.Status == "cut-off" {
 			t.Fatalf("while it is fed: %+v, %v", s, ok)
 		}
-		if e1Applied = s.Applied; time.Since(began) > 30*time.Second {
+		e1Applied = s.Applied
+		if time.Since(began) > 30*time.Second {
 			t.Fatalf("not there after %v: %+v", time.Since(began), s)
 		}
 		time.Sleep(50 * time.Millisecond)

@@ -35,7 +35,8 @@ func (r *recording) scrape() {
 	for _, n := range r.c.Nodes {
 		target := fmt.Sprintf(`{job="holdfast",instance=%q,`, n.Name)
 		_, text, err := harness.Get(r.c.T.Context(), n, "/metrics")
-		if values["up"+target+"}"] = 0; err != nil {
+		values["up"+target+"}"] = 0
+		if err != nil {
 			continue
 		}
 		values["up"+target+"}"] = 1
@@ -67,7 +68,8 @@ func (r *recording) samples(series string) string {
 	for i, scrape := range r.scrapes {
 		sample := "stale"
 		if value, ok := scrape[series]; ok {
-			if sample = strconv.FormatFloat(value+float64(i*step), 'f', -1, 64); i == len(r.scrapes)-1 {
+			sample = strconv.FormatFloat(value+float64(i*step), 'f', -1, 64)
+			if i == len(r.scrapes)-1 {
 				sample += fmt.Sprintf("+%dx%d", step, heldMinutes)
 			}
 		}

@@ -355,7 +355,8 @@ func TestAdmin_EveryView(t *testing.T) {
 func (p person) inspectsAll(view string) person {
 	p.t.Helper()
 	look := func(name string) {
-		if p.step("inspects"); *everyPicture || slices.Contains(manualPictures, name) {
+		p.step("inspects")
+		if *everyPicture || slices.Contains(manualPictures, name) {
 			p.picture("admin-" + name)
 		}
 	}

@@ -96,7 +96,8 @@ func TestWebUI_Edges(t *testing.T) {
 	eventually(t, func() error {
 		for _, pair := range [][2]string{{"s1a", "s1b"}, {"s1b", "s1a"}} {
 			var status struct{ Edge struct{ Path []string } }
-			if c.at(pair[1]).decode(&status, "GET", "replica/status", ""); len(status.Edge.Path) == 2 {
+			c.at(pair[1]).decode(&status, "GET", "replica/status", "")
+			if len(status.Edge.Path) == 2 {
 				relay, fed = pair[0], pair[1]
 				return nil
 			}

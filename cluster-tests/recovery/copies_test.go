@@ -39,7 +39,8 @@ func TestCopiedVoters_DoNotStopTheirOriginals(t *testing.T) {
 				c.Start(n)
 			}
 			for i, id := range ids {
-				if c.ExpectSoon(c.Nodes[i], true, "", "kv", "put", "a", "after"); c.ID(c.Nodes[i]) != id {
+				c.ExpectSoon(c.Nodes[i], true, "", "kv", "put", "a", "after")
+				if c.ID(c.Nodes[i]) != id {
 					t.Errorf("%s has lost its identity", c.Nodes[i])
 				}
 			}

@@ -201,7 +201,8 @@ func (l *etcdLoad) phase(name string, meanwhile func()) {
 		stop()
 	}
 	l.T.Logf("%s: %d revisions of other keys in %.0f s, %d writes to the busy prefix, largest reported lag %.1f s", name, *etcdRevisionsFlag, took.Seconds(), busyWrites, worstLag)
-	if slices.Sort(delays); len(delays) > 0 {
+	slices.Sort(delays)
+	if len(delays) > 0 {
 		l.T.Logf("%s: %d changes of the quiet prefix arrived after %d ms (median), %d ms at most", name, len(delays), delays[len(delays)/2].Milliseconds(), delays[len(delays)-1].Milliseconds())
 	}
 }
@@ -255,7 +256,8 @@ func TestMigrateEtcd_UnderLoad(t *testing.T) {
 	stopCompacting()
 
 	watches := etcd.watchesStarted()
-	if t.Logf("%d compactions; etcd served %s watches", compactions, watches); watches != "4" {
+	t.Logf("%d compactions; etcd served %s watches", compactions, watches)
+	if watches != "4" {
 		t.Error("want one watch for each mirror, and one after the pause")
 	}
 	revision, err := etcd.put("other/0", 0)

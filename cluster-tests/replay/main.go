@@ -154,7 +154,8 @@ func (s *totals) add(t trial, results []result) {
 	if last.err != nil {
 		s.failed++
 		if reports, _ := filepath.Glob(t.dir() + "/*/failures.txt"); len(reports) > 0 {
-			if s.found++; *mustErr && len(differences) == 0 {
+			s.found++
+			if *mustErr && len(differences) == 0 {
 				fmt.Printf("%v: a checker has found the bug, as it should\n", t)
 				_ = os.RemoveAll(t.dir())
 				return

@@ -83,7 +83,8 @@ func (r result) differences(other result) []string {
 // repeat runs the trial as often as -times says, or until a run differs from the first.
 func (t trial) repeat(ctx context.Context, program string) []result {
 	results, kept := []result{t.run(ctx, program)}, t.dir()+".first"
-	if _ = os.RemoveAll(kept); *times > 1 {
+	_ = os.RemoveAll(kept)
+	if *times > 1 {
 		_ = os.Rename(t.dir(), kept)
 	}
 	for len(results) < *times {
@@ -103,7 +104,8 @@ func (t trial) repeat(ctx context.Context, program string) []result {
 var scheduleLine = regexp.MustCompile(`schedule: (\d+)ns, .*`)
 
 func (t trial) run(ctx context.Context, program string) (r result) {
-	if r.err = errors.Join(os.RemoveAll(t.dir()), os.Mkdir(t.dir(), 0o700)); r.err != nil {
+	r.err = errors.Join(os.RemoveAll(t.dir()), os.Mkdir(t.dir(), 0o700))
+	if r.err != nil {
 		return r
 	}
 	args := []string{"-test.run", "^" + t.test + "$", "-test.parallel", "1", "-test.timeout", "30m", "-seeds", "1"}

@@ -150,7 +150,8 @@ var (
 				took = append(took, r.Took)
 			}
 		}
-		if slices.Sort(took); len(took) == 0 {
+		slices.Sort(took)
+		if len(took) == 0 {
 			return 0
 		}
 		return took[len(took)/2]

@@ -47,7 +47,8 @@ func TestSiteLabels_SelectSitesWhereverAPatternDoes(t *testing.T) {
 	c.Must(json.Unmarshal([]byte(run(0, "sites --json")), &sites))
 	var listed []string
 	for _, site := range sites[1:] {
-		if listed = append(listed, site.Name, site.Labels.String()); site.Policy != nil {
+		listed = append(listed, site.Name, site.Labels.String())
+		if site.Policy != nil {
 			listed = append(listed, site.Policy.Site)
 		}
 	}

@@ -16,7 +16,8 @@ func newSession(c *harness.Cluster, n *harness.Node) string {
 	c.T.Helper()
 	var made struct{ ID string }
 	_, body := c.StatusOf(n, http.MethodPut, "/v1/session/create", "")
-	if json.Unmarshal([]byte(body), &made); made.ID == "" {
+	json.Unmarshal([]byte(body), &made)
+	if made.ID == "" {
 		c.T.Fatalf("no session at %s: %s", n, body)
 	}
 	return made.ID

@@ -329,7 +329,8 @@ func TestTLS_NodeRunsWithoutPlaintextPort(t *testing.T) {
 		} else if err == nil {
 			var token struct{ AccessorID string }
 			c.Must(json.NewDecoder(res.Body).Decode(&token))
-			if _ = res.Body.Close(); res.ProtoMajor != 2 || token.AccessorID == acl.Anonymous || !strings.Contains(self(), token.AccessorID) {
+			_ = res.Body.Close()
+			if res.ProtoMajor != 2 || token.AccessorID == acl.Anonymous || !strings.Contains(self(), token.AccessorID) {
 				t.Errorf("with %s, the certificate stands for %+v", res.Proto, token)
 			}
 		}

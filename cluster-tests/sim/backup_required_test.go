@@ -103,7 +103,8 @@ func TestJournalRequirement_AppliesToTheHandoverOfALock(t *testing.T) {
 		c.must(err)
 		res, err := c.operator.Do(req)
 		c.must(err)
-		if res.Body.Close(); res.StatusCode != http.StatusGatewayTimeout {
+		res.Body.Close()
+		if res.StatusCode != http.StatusGatewayTimeout {
 			t.Errorf("the waiter got status %d although the backup is failing", res.StatusCode)
 		}
 	})

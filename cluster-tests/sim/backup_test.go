@@ -90,7 +90,8 @@ func TestBackup_SurvivesWriterLossAndDetectsCorruption(t *testing.T) {
 		b.put("n2", "a", "2")
 		second := b.await("n1", "another writer", func(s command.Backup) bool { return atLearner(s) && s.Node != first.Node })
 		c, err := journal.List(t.Context(), b.files)
-		if b.must(err); len(c.Spans) != 1 {
+		b.must(err)
+		if len(c.Spans) != 1 {
 			t.Fatalf("%s and %s have written %+v", first.Node, second.Node, c.Spans)
 		}
 		// Only the check notices this corruption, because the size stays the same and the directory gets no event.

@@ -200,7 +200,8 @@ func TestRevertedMajority_IsDetectedAtAnyAddress(t *testing.T) {
 			a.write("k=1")
 			a.must(a.kill(reverted...))
 			for i, m := range reverted {
-				if m.cfg.DataDir = images[i].cfg.DataDir; moved {
+				m.cfg.DataDir = images[i].cfg.DataDir
+				if moved {
 					m.cfg.Raft = at(m.Name, nodePort+1)
 					m.cfg.AdvertiseRaft = m.cfg.Raft
 				}

@@ -160,7 +160,8 @@ func (s *side) wantUsable(key, id string, want bool) {
 		for _, ops := range txns {
 			ctx, cancel := context.WithTimeout(s.ctx, 2*time.Second)
 			res, _, err := s.only(m.Name, "").Txn(ctx, ops)
-			if cancel(); (err == nil && len(res.Errors) == 0) != want {
+			cancel()
+			if (err == nil && len(res.Errors) == 0) != want {
 				s.t.Errorf("%v at %s returned %+v, %v", ops, m.Name, res, err)
 			}
 		}
@@ -580,7 +581,8 @@ func (s *side) wantSessionChecks(m *member, session string, statuses map[string]
 		s.must(err)
 		res, err := s.operator.Do(req)
 		s.must(err)
-		if s.must(res.Body.Close()); res.StatusCode != want {
+		s.must(res.Body.Close())
+		if res.StatusCode != want {
 			s.t.Errorf("a check with %q at %s got status %d, want %d", query, m.Name, res.StatusCode, want)
 		}
 	}

@@ -226,7 +226,8 @@ func TestLock_PassesWaitersAndHoldersThatAreGone(t *testing.T) {
 		canceled.cancel()
 		dead.dead.Store(true)
 		dead.cancel()
-		if <-canceled.done; !errors.Is(canceled.err, context.Canceled) {
+		<-canceled.done
+		if !errors.Is(canceled.err, context.Canceled) {
 			t.Errorf("the canceled waiter got %v", canceled.err)
 		}
 		time.Sleep(2 * time.Second)

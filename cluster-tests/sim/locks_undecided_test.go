@@ -38,7 +38,8 @@ func TestLock_IsNeverRefusedAfterARestartWhileASiteIsOff(t *testing.T) {
 			if waited := time.Since(began); waited < time.Second != clean {
 				t.Errorf("clean stop: %v; the holder has waited for %v", clean, waited)
 			}
-			if a.wantAcquire("free", "", true); time.Since(began) < 5*time.Second {
+			a.wantAcquire("free", "", true)
+			if time.Since(began) < 5*time.Second {
 				t.Error("a new holder has not waited for the witness")
 			}
 		})

@@ -111,7 +111,8 @@ func TestLock_IsNotConfirmedBeforeItsClaim(t *testing.T) {
 					c.must(err)
 					res, err := c.api.Do(r)
 					c.must(err)
-					if c.must(res.Body.Close()); res.StatusCode != want {
+					c.must(res.Body.Close())
+					if res.StatusCode != want {
 						t.Errorf("%s at %s: status %d, want %d", ops, node, res.StatusCode, want)
 					}
 				}

@@ -32,7 +32,8 @@ func TestLearner_GetsRevocationsFromAPromotedSiteThatItCannotFollow(t *testing.T
 					time.Sleep(5 * time.Second)
 				}
 				a.must(a.kill(voter, learner))
-				if dir := learner.cfg.DataDir; strings.Contains(fault, "read-only") {
+				dir := learner.cfg.DataDir
+				if strings.Contains(fault, "read-only") {
 					if err := unix.Mount(dir, dir, "", unix.MS_BIND, ""); err != nil {
 						t.Skipf("SKIPPED: a mount needs root: %v", err)
 					}

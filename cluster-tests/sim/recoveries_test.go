@@ -78,7 +78,8 @@ func (x *recoveryRun) run(ctx context.Context) error {
 	}
 	err = x.recoverRepeatedly(ctx)
 	run.Stop()
-	if x.out.requests = len(x.env.History.Ops("")); err != nil {
+	x.out.requests = len(x.env.History.Ops(""))
+	if err != nil {
 		return err
 	}
 	x.env.Nodes = x.alive
@@ -191,7 +192,8 @@ func (x *recoveryRun) promote(ctx context.Context) error {
 		return err
 	}
 	for !x.operator.TryLongLock(ctx, x.env.Voters()) {
-		if time.Sleep(time.Second); limited.Err() != nil {
+		time.Sleep(time.Second)
+		if limited.Err() != nil {
 			return errors.New("cannot acquire a lock before the promotion")
 		}
 	}

@@ -109,7 +109,8 @@ func TestLockPause_CoversWritesAfterTheEndOfTheBackup(t *testing.T) {
 				time.Sleep(90 * time.Second)
 				a.wantAcquire("long", "", false)
 				time.Sleep(2 * time.Minute)
-				if a.wantAcquire("unrelated", "", how == "moved back"); how != "moved back" {
+				a.wantAcquire("unrelated", "", how == "moved back")
+				if how != "moved back" {
 					a.wantLocksUnknown()
 				}
 				if how == "moved" {

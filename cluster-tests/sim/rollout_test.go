@@ -125,7 +125,8 @@ func (c *shopCluster) eventually(try func() error) {
 	c.t.Helper()
 	until := time.Now().Add(5 * time.Minute)
 	for err := try(); err != nil; err = try() {
-		if time.Sleep(time.Second); time.Now().After(until) {
+		time.Sleep(time.Second)
+		if time.Now().After(until) {
 			c.t.Fatal(err)
 		}
 	}
@@ -286,7 +287,8 @@ func checkRollouts(changes []client.Change) error {
 		if i == 0 || changes[i-1].Index != ch.Index {
 			old = keys[site]["name"]
 		}
-		if keys[site][key] = string(ch.Record.Value); ch.Op == client.OpDelete {
+		keys[site][key] = string(ch.Record.Value)
+		if ch.Op == client.OpDelete {
 			delete(keys[site], key)
 		} else if ch.Record.Flags != uint64(len(ch.Record.Value)) {
 			return fmt.Errorf("revision %d has lost the flags of %s", ch.Index, ch.Record.Key)

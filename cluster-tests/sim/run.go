@@ -95,7 +95,8 @@ type options struct {
 func newScenario(seed uint64, o options) *scenario {
 	r := rand.New(rand.NewPCG(seed, 0x73696d))
 	s := &scenario{seed: seed, plan: plan{seed: seed, voters: 3, tls: seed%3 == 0, level: hclog.Info}}
-	if s.ownDisks = o.ownDisks; s.ownDisks {
+	s.ownDisks = o.ownDisks
+	if s.ownDisks {
 		s.plan.disks = &disks{} // a placeholder until simulate mounts them
 	}
 	if r.IntN(5) == 0 {
@@ -410,7 +411,8 @@ func (o *outcome) execute(s *scenario, w *watchdog) error {
 	if err != nil {
 		return errors.Join(err, os.WriteFile(filepath.Join(o.dir, "stacks"), stacks(), 0o600))
 	}
-	if o.page.InSync = true; !checked {
+	o.page.InSync = true
+	if !checked {
 		run.Rewound()
 	}
 	found, err := run.Verify(ctx)

@@ -77,7 +77,8 @@ func (s *successionClients) write(ctx context.Context, voters []*member) {
 		key := fmt.Sprint(workload.CanaryFolder, i)
 		limited, cancel := context.WithTimeout(ctx, 2*time.Second)
 		_, meta, err := s.at(voters[i%len(voters)]).Put(limited, key, []byte(key))
-		if cancel(); err == nil {
+		cancel()
+		if err == nil {
 			s.writes = append(s.writes, ackedWrite{key, meta.Index, s.succeeded.Load()})
 		}
 	}

@@ -344,7 +344,8 @@ func (c *Cluster) LosePower(_ context.Context, seed uint64, names ...string) err
 func (c *Cluster) FailDisk(_ context.Context, name string, failure fault.DiskFailure) (err error) {
 	m := c.member(name)
 	m.diskFailing.Store(true)
-	if m.syncDelay.Store(int64(failure.Delay)); failure.Delay == 0 {
+	m.syncDelay.Store(int64(failure.Delay))
+	if failure.Delay == 0 {
 		c.disks.outside(func() { err = failure.Inject(c.disks.byName[name]) })
 	}
 	return err

@@ -136,7 +136,8 @@ func TestUpgrade_CutOffLearnerRemembersThatACLsWereOff(t *testing.T) {
 	c.Expect(c.Nodes[0], true, "", "kv", "put", "key", "value", "--token", admin)
 	east := c.Nodes[3]
 	for _, n := range c.Nodes {
-		if c.Stop(n); n == east {
+		c.Stop(n)
+		if n == east {
 			n.Bin = c.Bin
 		}
 		n.Args = slices.DeleteFunc(n.Args, func(arg string) bool { return arg == "--acl" })

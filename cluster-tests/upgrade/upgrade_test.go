@@ -233,7 +233,10 @@ func checkStoredData(t *testing.T, stored string) {
 		}
 		if err != nil || status != http.StatusOK {
 			t.Errorf("%s: status %d, %v", path, status, err)
-		} else if resetExpires(now, was.Body); !reflect.DeepEqual(now, was.Body) || header.Get("X-Consul-Index") != was.Index {
+			continue
+		}
+		resetExpires(now, was.Body)
+		if !reflect.DeepEqual(now, was.Body) || header.Get("X-Consul-Index") != was.Index {
 			t.Errorf("%s: at index %s, want %s: %.2000s", path, header.Get("X-Consul-Index"), was.Index, body)
 		}
 	}

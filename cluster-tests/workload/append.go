@@ -155,7 +155,8 @@ func (w *Append) next(list string) int {
 		panic("append: no list of ours: " + list)
 	}
 	if slot := number % listSlots; w.lists[slot] == number {
-		if w.planned[slot]++; w.planned[slot] == listLength {
+		w.planned[slot]++
+		if w.planned[slot] == listLength {
 			w.lists[slot] += listSlots
 			w.planned[slot] = 0
 		}
@@ -347,7 +348,8 @@ func (w *Append) plan(lists []string, known []Step, r *rand.Rand) *appendPlan {
 		d.lists[known[i].List].base = &known[i]
 	}
 	for range 2 + r.IntN(3) {
-		if list := lists[r.IntN(len(lists))]; r.IntN(2) == 0 {
+		list := lists[r.IntN(len(lists))]
+		if r.IntN(2) == 0 {
 			d.read(list)
 		} else {
 			d.append(list)

@@ -113,7 +113,8 @@ func (b *Backups) Clients(ctx context.Context, e *Env) {
 	var calls atomic.Uint64
 	b.files.Before(func(following context.Context, _, _ string) error {
 		n := calls.Add(1)
-		if retry.Sleep(following, time.Duration(n%7)*5*time.Millisecond); n%41 == 0 {
+		retry.Sleep(following, time.Duration(n%7)*5*time.Millisecond)
+		if n%41 == 0 {
 			return syscall.ENOSPC
 		}
 		return ctx.Err()
@@ -187,7 +188,8 @@ func (b *Backups) Finish(ctx context.Context, e *Env) error {
 			if err != nil {
 				return err
 			}
-			if maps.Copy(all, m.Writes); !b.rewound {
+			maps.Copy(all, m.Writes)
+			if !b.rewound {
 				record(m)
 			}
 		}

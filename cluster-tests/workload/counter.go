@@ -141,7 +141,8 @@ func (c *Counter) undecided(client int) (CounterWrite, bool) {
 // request returns the HTTP request for the write, which is the same for every attempt.
 func (w CounterWrite) request() (path string, body []byte) {
 	if !w.Txn {
-		if path = Key(w.Key); w.CAS {
+		path = Key(w.Key)
+		if w.CAS {
 			path += fmt.Sprintf("?cas=%d", w.Index)
 		}
 		return path, []byte(w.Value)

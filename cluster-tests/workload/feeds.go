@@ -131,7 +131,8 @@ func (w *Feeds) write(ctx context.Context, e *Env, id int) {
 					continue
 				}
 				targets[edit.Target] = true
-				if edit.Delete = r.IntN(4) == 0; edit.Delete {
+				edit.Delete = r.IntN(4) == 0
+				if edit.Delete {
 					edit.Value = ""
 				}
 				edits = append(edits, edit)
@@ -524,7 +525,8 @@ func (p *keyHistory) predecessors() (found []Anomaly) {
 			if c.Prev.ModifyIndex != before {
 				found = append(found, Anomaly{Kind: "wrong predecessor", Text: fmt.Sprintf("%+v, but the key's change before was at %d", c, before)})
 			}
-			if before = c.Index; c.Op == "delete" {
+			before = c.Index
+			if c.Op == "delete" {
 				before = 0
 			}
 		}

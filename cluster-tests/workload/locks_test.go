@@ -124,7 +124,8 @@ func TestLocksCheck_FindsEachAnomaly(t *testing.T) {
 		{"a session ends after its TTL", func(m *testHistory, log []Change) []Change {
 			*m = slices.Delete(*m, 7, 8)
 			for i := range *m {
-				if o := &(*m)[i]; i >= 7 {
+				o := &(*m)[i]
+				if i >= 7 {
 					o.Call, o.Return = o.Call+time.Second, o.Return+time.Second
 				} else if o.In == "s1" {
 					o.Call, o.Return = 100*time.Millisecond, 101*time.Millisecond

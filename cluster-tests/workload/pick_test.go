@@ -58,7 +58,8 @@ func TestPick_SkipsExcludedNode(t *testing.T) {
 		_, release, _ := e.Pick(ctx, r, e.Nodes)
 		began := time.Now()
 		time.AfterFunc(time.Second, release)
-		if e.Exclude(ctx, n); time.Since(began) < time.Second {
+		e.Exclude(ctx, n)
+		if time.Since(began) < time.Second {
 			t.Error("a client waits for it still")
 		}
 		time.AfterFunc(5*time.Second, func() { e.Include(n) })

@@ -134,7 +134,8 @@ func (w *Recoveries) Rewind(ctx context.Context, kind RecoveryKind, n *Node, dur
 	if err := w.inspect(ctx, r); err != nil {
 		return nil, err
 	}
-	if p.Decided(*r); r.At == 0 {
+	p.Decided(*r)
+	if r.At == 0 {
 		return nil, nil
 	}
 	return r, nil
@@ -198,7 +199,8 @@ func (w *Recoveries) inspect(ctx context.Context, r *Recovery) error {
 	if err != nil {
 		return err
 	}
-	if r.At = log.From - 1; r.Kind == Undo {
+	r.At = log.From - 1
+	if r.Kind == Undo {
 		r.At = marker[0].ModifyIndex // there are few enough keys for one transaction
 		for _, c := range log.Changes {
 			if r.Planned < c.Index && c.Index < r.At {

@@ -117,7 +117,8 @@ func stretches(ops []history.Op) (all []*stretch) {
 func (s *stretch) receive(e Event) {
 	id, _, partial := strings.Cut(e.ID, ".")
 	s.reached, _ = strconv.ParseUint(id, 10, 64) // Feeds.Check covers the syntax
-	if s.complete = s.reached; partial {
+	s.complete = s.reached
+	if partial {
 		s.complete--
 	}
 	if e.Name != "" {

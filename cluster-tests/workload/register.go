@@ -58,7 +58,8 @@ func hotKey(i, epoch int) string { return fmt.Sprintf("register/%d/%04d", i, epo
 func (s *slot) take(i int) (key string, last uint64) {
 	s.Lock()
 	defer s.Unlock()
-	if s.used++; s.used > opsPerKey {
+	s.used++
+	if s.used > opsPerKey {
 		s.epoch, s.used, s.last = s.epoch+1, 0, 0
 	}
 	return hotKey(i, s.epoch), s.last
@@ -71,7 +72,8 @@ func (s *slot) saw(i int, key string, revision uint64, abandon bool) {
 	if key != hotKey(i, s.epoch) {
 		return
 	}
-	if s.last = revision; abandon {
+	s.last = revision
+	if abandon {
 		s.epoch, s.used, s.last = s.epoch+1, 0, 0
 	}
 }

@@ -228,7 +228,8 @@ func (t *lockChecker) swapped(c Change, dir string, swaps map[string]history.Op,
 		t.broken("out of nothing", fmt.Sprintf("nobody wrote %q", c.KV.Value), c)
 		return
 	}
-	if before, known := modified[dir]; o.Outcome == history.Refused {
+	before, known := modified[dir]
+	if o.Outcome == history.Refused {
 		t.broken("refused but there", "the compare-and-set was refused", c, o)
 	} else if (known || t.whole) && s.Based != before {
 		t.broken("lost update", fmt.Sprintf("it was made of the list of index %d, in place of that of %d", s.Based, before), c, o)

@@ -39,7 +39,8 @@ func TestSetCheck_HandlesLongHistories(t *testing.T) {
 	for i := range 15_000 {
 		at := time.Duration(4 * i)
 		m.op(at, at+1, "add", i, uint64(i+1))
-		if numbers = append(numbers, i); i%10 == 0 {
+		numbers = append(numbers, i)
+		if i%10 == 0 {
 			m.op(at+2, at+3, "read", nil, numbers[:len(numbers):len(numbers)])
 		}
 	}

@@ -124,7 +124,8 @@ func (w *Watches) watch(ctx context.Context, e *Env, id int, n *Node) {
 			if ctx.Err() != nil {
 				return
 			}
-			if known = seen.Index; !ok || r.IntN(6) == 0 {
+			known = seen.Index
+			if !ok || r.IntN(6) == 0 {
 				n = e.Nodes[r.IntN(len(e.Nodes))]
 				known = in.Index
 			}
@@ -217,7 +218,8 @@ func (w *Watches) Finish(ctx context.Context, e *Env) error {
 		}
 		p.Decided(sawAll())
 	})
-	if <-written; err != nil {
+	<-written
+	if err != nil {
 		return err
 	}
 	return e.readAllLogs(context.WithoutCancel(ctx), w.Name())

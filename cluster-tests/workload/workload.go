@@ -330,7 +330,8 @@ func (r *Run) Check() (found []Anomaly) {
 	for _, w := range r.workloads {
 		shown, ops := map[string]int{}, r.env.History.Ops(w.Name())
 		for _, a := range append(w.Check(ops), turnedAway(ops)...) {
-			if shown[a.Kind]++; shown[a.Kind] > maxAnomalies {
+			shown[a.Kind]++
+			if shown[a.Kind] > maxAnomalies {
 				continue
 			}
 			a.Workload = w.Name()

@@ -54,7 +54,8 @@ func TestSubset_MatchesItsDefinition(t *testing.T) {
 func TestVersions_AfterKeepsTheSelection(t *testing.T) {
 	sel := Versions{Oldest: 1, Revision: 9, Prefix: "a", From: "a1", To: "a9"}
 	got := sel.After(&Change{At: Position{Revision: 5, K: 2}, Record: Record{Key: "a3"}})
-	if sel.From, sel.Below = "a3", (Position{Revision: 5, K: 2}); got != sel {
+	sel.From, sel.Below = "a3", (Position{Revision: 5, K: 2})
+	if got != sel {
 		t.Errorf("got %+v, want %+v", got, sel)
 	}
 }

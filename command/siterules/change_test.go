@@ -14,7 +14,8 @@ func TestSitePolicyChange_KeepsWhatItDoesNotName(t *testing.T) {
 		if p.Validate() != nil || (p.ReadOnly && p.AllowsPrefix("s", "b/")) || (p.NoKeys && p.Subset("s").Covers("a/")) {
 			t.Errorf("%+v is invalid or has no effect", p)
 		}
-		if on = false; !reflect.DeepEqual(c.Apply(p), base) {
+		on = false
+		if !reflect.DeepEqual(c.Apply(p), base) {
 			t.Errorf("turning it off gives %+v", c.Apply(p))
 		}
 	}

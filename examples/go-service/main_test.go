@@ -25,7 +25,8 @@ func startService(t *testing.T, c *client.Client) (ask func() (colour string, ag
 	}
 	var running sync.WaitGroup
 	running.Go(func() {
-		if err := new(service).run(t.Context(), c, listener); t.Context().Err() == nil {
+		err := new(service).run(t.Context(), c, listener)
+		if t.Context().Err() == nil {
 			t.Errorf("the service has ended: %v", err)
 		}
 	})

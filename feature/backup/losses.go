@@ -161,7 +161,8 @@ func (s *Service) ForgetCoverage(ctx context.Context, name string) error {
 	}
 	return s.changeRecords(ctx, func(r *storedRecord) bool {
 		had := r.setting == command.SettingsOfCoverage+name && r.Location != "" && !r.Off
-		if r.Off = name == command.BackupJournal; !r.Off {
+		r.Off = name == command.BackupJournal
+		if !r.Off {
 			r.Location, r.Coverage = "", nil
 		}
 		return had

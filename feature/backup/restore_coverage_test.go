@@ -42,7 +42,8 @@ func TestRestore_KeepsKeysThatTheFileDoesNotCover(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _ = res.Body.Close(); res.StatusCode == http.StatusOK {
+		_ = res.Body.Close()
+		if res.StatusCode == http.StatusOK {
 			t.Errorf("%s: %s", path, res.Status)
 		}
 	}

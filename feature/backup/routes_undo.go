@@ -75,10 +75,12 @@ func (u *undoRun) begin() (err error) {
 	if u.req.Force, err = x.Query.Boolean(http.ParamForce); err != nil {
 		return err
 	}
-	if u.req.Author = x.Query.Get(http.ParamAuthor); u.req.Author == "" && x.Query.Has(http.ParamAuthor) {
+	u.req.Author = x.Query.Get(http.ParamAuthor)
+	if u.req.Author == "" && x.Query.Has(http.ParamAuthor) {
 		return http.BadRequest("Invalid author: it is empty").Advise("give a token's description or accessor ID, an IP address, or reason:TEXT")
 	}
-	if u.req.Brief = x.Query.Has(http.ParamMaxSteps); u.req.Brief {
+	u.req.Brief = x.Query.Has(http.ParamMaxSteps)
+	if u.req.Brief {
 		if u.req.MaxSteps, err = x.Query.Number(http.ParamMaxSteps); err != nil {
 			return err
 		}
@@ -114,7 +116,8 @@ func (u *undoRun) begin() (err error) {
 	}
 	u.waits.NotePrefix(u.req.Prefix)
 	// The state at a fixed index is the same on every node, even on a node that is cut off.
-	if u.req.Resumed = index > 0; u.req.Resumed {
+	u.req.Resumed = index > 0
+	if u.req.Resumed {
 		o.Mode = command.ReadStale
 	}
 	info, err := x.Store.Read(x.Context(), o, func(command.View) error { return nil })
@@ -209,7 +212,8 @@ func (u *undoRun) fromBackup(ctx context.Context, revision uint64, at time.Time)
 		u.plan, r.To = command.UndoPlan{To: found, Source: "backup"}, found.Revision
 		r.Past = func(fn func(command.Change) error) error {
 			return past(func(ch command.Change) error {
-				if ch.Record.Key = ch.Record.Key[len(root):]; ch.Record.Key == "" {
+				ch.Record.Key = ch.Record.Key[len(root):]
+				if ch.Record.Key == "" {
 					return nil // the root itself, which the token cannot see
 				}
 				return fn(ch)

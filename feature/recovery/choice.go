@@ -71,7 +71,8 @@ func Assess(survey Survey) (Situation, error) {
 	}
 	s.Members = members[s.Epoch]
 	for i, a := range s.Archives {
-		if s.Cluster = cmp.Or(s.Cluster, a.Last.Cluster); a.Last.Cluster == s.Cluster {
+		s.Cluster = cmp.Or(s.Cluster, a.Last.Cluster)
+		if a.Last.Cluster == s.Cluster {
 			s.LatestEpoch = max(s.LatestEpoch, a.Last.Epoch)
 		} else if a.Problem == "" {
 			s.Archives[i].Problem = fmt.Sprintf("it belongs to cluster %s, not %s", a.Last.Cluster, s.Cluster)

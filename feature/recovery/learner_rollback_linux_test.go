@@ -196,7 +196,8 @@ func TestRollback_LetsNoFollowerResumeAtAReusedRevision(t *testing.T) {
 			w.Errorf("a resumed watch has ended with %v", err)
 		}
 		began := time.Now()
-		if n1.Request("GET", fmt.Sprint("/v1/kv/key?wait=20s&index=", reused), "", "X-Consul-Token", w.Token); time.Since(began) > 10*time.Second {
+		n1.Request("GET", fmt.Sprint("/v1/kv/key?wait=20s&index=", reused), "", "X-Consul-Token", w.Token)
+		if time.Since(began) > 10*time.Second {
 			w.Error("a blocking query has waited for a change of the lost value")
 		}
 		h.ExpectTokens(nil, kept)

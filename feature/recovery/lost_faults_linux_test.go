@@ -117,7 +117,8 @@ func TestEdge_HandlesLostWritesDespiteAFault(t *testing.T) {
 						w.Must(err)
 						last = n1.Put("new/key", "lost")
 					})
-					if agenttest.Stop(e); c.corrupt != "" {
+					agenttest.Stop(e)
+					if c.corrupt != "" {
 						e.Corrupt(c.corrupt)
 						if c.corrupt == "a till" {
 							e.CorruptIn("replica.settings", c.corrupt)

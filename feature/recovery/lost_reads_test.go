@@ -98,7 +98,8 @@ func TestRecovery_LeavesEveryReadOfAnOldReplicaWorking(t *testing.T) {
 					h = w.StartLearner("shop")
 				} else {
 					leader.Limit("shop", "a/")
-					if h = w.AddEdges("shop", 1)[0]; state == "full disk" {
+					h = w.AddEdges("shop", 1)[0]
+					if state == "full disk" {
 						agenttest.OnDisk(h, "4m")
 					}
 					w.Start(h)
@@ -142,7 +143,8 @@ func TestRecovery_LeavesEveryReadOfAnOldReplicaWorking(t *testing.T) {
 					}
 				}
 
-				if w.Heal(); state == "slow copy" {
+				w.Heal()
+				if state == "slow copy" {
 					w.Throttle("shop", 5000)
 				} else if state == "copying learner" {
 					w.Throttle("shop", 50_000)

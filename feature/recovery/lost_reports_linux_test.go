@@ -146,7 +146,8 @@ func TestEdge_ReportsLostLocksOnce(t *testing.T) {
 							n1.Put("new/key", "lost")
 						}
 						lockForever(n1, "old/held", "")
-						if time.Sleep(time.Minute); state == "paused" {
+						time.Sleep(time.Minute)
+						if state == "paused" {
 							_, _, err := e.KV().PauseReplica(w.Ctx)
 							w.Must(err)
 						}
@@ -170,7 +171,8 @@ func TestEdge_ReportsLostLocksOnce(t *testing.T) {
 					time.Sleep(time.Minute)
 					agenttest.Stop(e)
 					agenttest.Launch(e)
-					if expect("a restart", false); state == "paused" {
+					expect("a restart", false)
+					if state == "paused" {
 						_, _, err = e.KV().ResumeReplica(w.Ctx)
 						w.Must(err)
 						expect("resuming", false)

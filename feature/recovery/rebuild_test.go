@@ -69,7 +69,8 @@ func TestLearner_ServesAfterARestartAlthoughItCannotRejoinAfterCleanup(t *testin
 func expectServesRejected(w *agenttest.World, h *agenttest.Host, value string, cause *command.Error) {
 	w.Helper()
 	agenttest.Launch(h)
-	if time.Sleep(15 * time.Second); h.HasExited() {
+	time.Sleep(15 * time.Second)
+	if h.HasExited() {
 		w.Fatalf("%s has exited: %v", h, h.Err)
 	}
 	h.Expect("key", value)
@@ -113,7 +114,8 @@ func TestEdge_RefusesAnUpstreamThatJoinsAnotherClusterLater(t *testing.T) {
 				replaceCluster(w, n1)
 				n1.Fill("new/", 20, 10)
 				n1.Put("key", "second cluster")
-				if upstream.Config.DataDir = w.TempDir(); role == command.RoleVoter {
+				upstream.Config.DataDir = w.TempDir()
+				if role == command.RoleVoter {
 					upstream = w.Add("n2", agenttest.Home, role)
 				}
 				old.Config.Join = []string{upstream.Config.Raft}

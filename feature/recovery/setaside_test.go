@@ -144,7 +144,8 @@ func TestRollback_MakesAnEdgeSetItsNewerChangesAside(t *testing.T) {
 					return strings.Contains(n1.Reports()[e.Name].Problem, "set-aside-") == c.rolledBack
 				})
 				n1.Request("DELETE", "/v1/edges/"+e.Name, "", "", "")
-				if w.Within(time.Minute, "the removed edge exits", e.HasExited); len(setAsideAt(e)) > 0 {
+				w.Within(time.Minute, "the removed edge exits", e.HasExited)
+				if len(setAsideAt(e)) > 0 {
 					w.Error("a removed edge has kept its set-aside file")
 				}
 			})
@@ -215,7 +216,8 @@ func TestRollback_KeepsWhatOnlyACorruptReplicaHas(t *testing.T) {
 				n1.Put("key", "the only copy")
 				w.AwaitValue(agenttest.SettleTime, "key", "the only copy", h)
 				agenttest.Stop(h, n1)
-				if time.Sleep(time.Minute); !c.noRollback {
+				time.Sleep(time.Minute)
+				if !c.noRollback {
 					n1.Config.DataDir = backup
 				}
 				w.Start(n1)
@@ -223,7 +225,8 @@ func TestRollback_KeepsWhatOnlyACorruptReplicaHas(t *testing.T) {
 					n1.Put("new", fmt.Sprint(i))
 					time.Sleep(time.Second)
 				}
-				if c.corrupt(h, file); c.removed != "" {
+				c.corrupt(h, file)
+				if c.removed != "" {
 					w.Must(os.Remove(filepath.Join(h.Config.DataDir, c.removed)))
 				}
 				agenttest.Launch(h)
@@ -349,7 +352,8 @@ func TestRollback_MarksAnEdgesFileIfALostDeleteWasCompacted(t *testing.T) {
 				w.Fatalf("the edge has the files %q", files)
 			}
 			text, err := os.ReadFile(files[0])
-			if w.Must(err); bytes.Contains(text, []byte(`"incomplete":true,"compacted":`)) != want {
+			w.Must(err)
+			if bytes.Contains(text, []byte(`"incomplete":true,"compacted":`)) != want {
 				w.Errorf("after a delete of %s, the file is %s", deleted, text)
 			}
 		})

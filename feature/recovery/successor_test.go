@@ -83,7 +83,8 @@ func TestSuccessor_IsFollowedByEdgesOnEitherSideOfTheFork(t *testing.T) {
 					if feeder == "relay" {
 						edges = append(edges, w.StartEdge(site))
 					}
-					if last := edges[len(edges)-1]; feeder != "voter" {
+					last := edges[len(edges)-1]
+					if feeder != "voter" {
 						agenttest.Stop(last)
 						w.Cut([]*agenttest.Host{last}, w.Voters)
 						w.Start(last)
@@ -135,7 +136,8 @@ func TestSuccessor_IsFollowedByEdgesOnEitherSideOfTheFork(t *testing.T) {
 				w.Start(n1)
 				n1.Put("app/price", "new")
 				w.AwaitValue(agenttest.SettleTime, "app/price", "new", edges...)
-				if reading.Wait(); agenttest.WANBytes(edges...)-before > bulkKeys*bulkSize {
+				reading.Wait()
+				if agenttest.WANBytes(edges...)-before > bulkKeys*bulkSize {
 					w.Errorf("the edges have exchanged %d bytes, which is more than one copy", agenttest.WANBytes(edges...)-before)
 				}
 				time.Sleep(10 * time.Minute)
@@ -167,7 +169,8 @@ func TestSuccessor_KeepsALockedOutEdgeOut(t *testing.T) {
 				_, succeed := backUp(n1)
 				_, _, err := n1.KV().LockOut(w.Ctx, command.LockoutRequest{Site: "stolen", Force: true})
 				w.Must(err)
-				if time.Sleep(time.Minute); when == "before the fork" {
+				time.Sleep(time.Minute)
+				if when == "before the fork" {
 					_, succeed = backUp(n1)
 				}
 				succeed()

@@ -66,7 +66,8 @@ func handler[T any](action command.RolloutAction, respond func(*http.Exchange, r
 			access = acl.Read
 		}
 		err = x.Need(access, acl.Operator, "")
-		if q.Limited = err != nil; q.Limited && !mayBeLimited(x.Identity()) {
+		q.Limited = err != nil
+		if q.Limited && !mayBeLimited(x.Identity()) {
 			return err
 		}
 		return x.ReplyOrFail(respond(x, q))
@@ -80,7 +81,8 @@ func (a api) list(x *http.Exchange, q rollout.Request) ([]command.Rollout, error
 		return all, err
 	}
 	var own []command.Rollout
-	if q.Limited = mayBeLimited(x.Identity()); q.Limited {
+	q.Limited = mayBeLimited(x.Identity())
+	if q.Limited {
 		if own, err = a.leader.ServeRollouts(x.Context(), q); err != nil && !errors.Is(err, command.ErrForbidden) {
 			return nil, err
 		}
@@ -178,7 +180,8 @@ func (a api) ask(x *http.Exchange, q rollout.Request) (command.Rollout, error) {
 func authorize(x *http.Exchange, q *rollout.Request) error {
 	q.Limited = false
 	err := cmp.Or(x.Need(acl.Write, acl.Operator, ""), x.MayPropose(q.Access()))
-	if q.Limited = err != nil; q.Limited && mayBeLimited(x.Identity()) {
+	q.Limited = err != nil
+	if q.Limited && mayBeLimited(x.Identity()) {
 		return x.MayPropose(q.Access())
 	}
 	return err

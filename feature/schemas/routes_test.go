@@ -120,7 +120,8 @@ func TestSchemas_StopALargeUploadInOrder(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _ = res.Body.Close(); res.StatusCode != http.StatusUnprocessableEntity {
+		_ = res.Body.Close()
+		if res.StatusCode != http.StatusUnprocessableEntity {
 			t.Errorf("%s: status %d", req.URL, res.StatusCode)
 		}
 		clitest.WantLine(t, "schema check c/", 1, "no stored key")

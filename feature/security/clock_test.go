@@ -269,7 +269,8 @@ func TestReadmit_RenewsOnlyTheExpiredCertificatesThatItCovers(t *testing.T) {
 		}
 		_, _, err = n1.KV().Readmit(w.Ctx, command.ReadmissionRequest{Node: east.Name})
 		w.Must(err)
-		if w.AwaitConnected(east); waiting() != "" {
+		w.AwaitConnected(east)
+		if waiting() != "" {
 			w.Errorf("still waiting: %s", waiting())
 		}
 	})
@@ -284,7 +285,8 @@ func TestLockOut_StopsExpiredNodesOnlyInTheirOwnCluster(t *testing.T) {
 			remote := []*agenttest.Host{w.StartEdge("shop"), w.StartLearner("east")}
 			time.Sleep(5 * time.Second)
 			agenttest.Stop(w.Hosts...)
-			if time.Sleep(2 * pki.Lifetime); otherCluster {
+			time.Sleep(2 * pki.Lifetime)
+			if otherCluster {
 				w.Must(os.RemoveAll(n1.Config.DataDir))
 			}
 			w.Start(n1)
@@ -292,7 +294,8 @@ func TestLockOut_StopsExpiredNodesOnlyInTheirOwnCluster(t *testing.T) {
 				_, _, err := n1.KV().LockOut(w.Ctx, command.LockoutRequest{Site: h.Config.Site, Force: true})
 				w.Must(err)
 			}
-			if agenttest.Launch(remote...); otherCluster {
+			agenttest.Launch(remote...)
+			if otherCluster {
 				time.Sleep(time.Minute)
 				w.AwaitStaleRead(remote...)
 			} else {
@@ -368,7 +371,8 @@ func TestTLSAuto_NeedsATokenIfTheNodeNeverHadACertificate(t *testing.T) {
 			agenttest.Stop(h)
 			h.Config.TLS.Mode = agent.TLSAuto
 			agenttest.Launch(h)
-			if w.Within(5*time.Second, "the node exits", h.HasExited); h.Err == nil || !strings.Contains(h.Err.Error(), "--join-token") {
+			w.Within(5*time.Second, "the node exits", h.HasExited)
+			if h.Err == nil || !strings.Contains(h.Err.Error(), "--join-token") {
 				w.Errorf("%s has exited with %v", h, h.Err)
 			}
 			agenttest.Stop(h)
@@ -383,7 +387,8 @@ func TestLockOut_NamesTheSessionsThatRemain(t *testing.T) {
 		id, _, err := e.KV().CreateSession(w.Ctx, client.Session{})
 		w.Must(err)
 		result, _, err := n1.KV().LockOut(w.Ctx, command.LockoutRequest{Node: e.Name})
-		if w.Must(err); !strings.Contains(strings.Join(result.Warnings, "\n"), id) {
+		w.Must(err)
+		if !strings.Contains(strings.Join(result.Warnings, "\n"), id) {
 			w.Errorf("the warnings are %q", result.Warnings)
 		}
 	})

@@ -84,7 +84,8 @@ func TestACLs_FollowChangesWithoutRescanningTokens(t *testing.T) {
 	var a ACLs
 	v := settingsView{revision: 1, settings: map[string]string{method: `{"Name": "m"}`, token: `{"AuthMethod": "m"}`}}
 	v.expect(t, &a, "")
-	if v.expect(t, &a, ""); v.tokenReads != 1 {
+	v.expect(t, &a, "")
+	if v.tokenReads != 1 {
 		t.Errorf("two checks read the token %d times", v.tokenReads)
 	}
 	v.settings[method], v.revision = `{"Name": "m", "TokenScope": "site"}`, 2

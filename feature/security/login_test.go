@@ -23,7 +23,8 @@ func TestLogin_BindsTheTokenToItsSite(t *testing.T) {
 		hosts := slices.Concat([]*agenttest.Host{n1, east}, w.StartSite("shop", 2), []*agenttest.Host{w.StartEdge("depot")})
 		for _, at := range hosts {
 			token, _, err := at.As("").Login(w.Ctx, how)
-			if w.Must(err); !slices.Equal(token.Sites, []string{at.Site}) {
+			w.Must(err)
+			if !slices.Equal(token.Sites, []string{at.Site}) {
 				w.Errorf("a login at %s is bound to %q", at, token.Sites)
 			}
 			for _, h := range hosts {

@@ -30,10 +30,12 @@ func TestWorkloadLimit_CountsOnlyWhenTheLimitMayBeReached(t *testing.T) {
 	if index.tokens != maxWorkloadTokens || index.scans != 2 {
 		t.Errorf("the workload got %d tokens, which were counted %d times", index.tokens, index.scans)
 	}
-	if index.tokens = 0; limit.admit(index, 1, token) != nil {
+	index.tokens = 0
+	if limit.admit(index, 1, token) != nil {
 		t.Error("a login is rejected after the tokens were deleted")
 	}
-	if index.tokens = maxWorkloadTokens; limit.admit(index, 2, token) == nil {
+	index.tokens = maxWorkloadTokens
+	if limit.admit(index, 2, token) == nil {
 		t.Error("the logins at another leader do not count")
 	}
 }

@@ -148,7 +148,8 @@ func (s *Service) putAuthMethod(x *http.Exchange) error {
 	if err := decodeACLBody(x, "Auth Method", &r); err != nil {
 		return err
 	}
-	if r.Name = cmp.Or(r.Name, name); name != "" && r.Name != name {
+	r.Name = cmp.Or(r.Name, name)
+	if name != "" && r.Name != name {
 		return http.BadRequest("Auth Method Name in URL and payload do not match")
 	}
 	m, config, err := r.parse()
@@ -321,7 +322,8 @@ func (s *Service) putBindingRule(x *http.Exchange) error {
 			if err != nil {
 				return nil, missing("binding rule", err)
 			}
-			if b.AuthMethod = cmp.Or(b.AuthMethod, old.AuthMethod); b.AuthMethod != old.AuthMethod {
+			b.AuthMethod = cmp.Or(b.AuthMethod, old.AuthMethod)
+			if b.AuthMethod != old.AuthMethod {
 				return nil, http.BadRequest("Invalid Binding Rule: the AuthMethod of a rule cannot be changed")
 			}
 			b.Revisions = old.Revisions

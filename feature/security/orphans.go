@@ -40,7 +40,8 @@ func (s *Service) SweepSessions(ctx context.Context, since map[string]time.Time,
 	}
 	next, ended := map[string]time.Time{}, 0
 	for _, id := range orphans {
-		if next[id] = cmp.Or(since[id], now); now.Sub(next[id]) < orphanLife || s.api.Status().State != "Leader" {
+		next[id] = cmp.Or(since[id], now)
+		if now.Sub(next[id]) < orphanLife || s.api.Status().State != "Leader" {
 			continue
 		}
 		var idle bool

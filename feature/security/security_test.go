@@ -123,7 +123,8 @@ func TestRevokeJoinToken_KeepsEnrolledEdgesAndAdmitsNoMore(t *testing.T) {
 		w.Must(err)
 
 		agenttest.Launch(shop[2])
-		if w.Within(10*time.Second, "the new edge exits", shop[2].HasExited); shop[2].Err == nil || !strings.Contains(shop[2].Err.Error(), "revoked") {
+		w.Within(10*time.Second, "the new edge exits", shop[2].HasExited)
+		if shop[2].Err == nil || !strings.Contains(shop[2].Err.Error(), "revoked") {
 			w.Errorf("the new edge has exited with %v", shop[2].Err)
 		}
 		agenttest.Stop(shop...)

@@ -33,7 +33,8 @@ func TestConditions_NameTheirSubject(t *testing.T) {
 	} {
 		var got string
 		for _, one := range c.got {
-			if got += one.Code + ":" + one.Subject; strings.Contains(one.Cause, "%!") {
+			got += one.Code + ":" + one.Subject
+			if strings.Contains(one.Cause, "%!") {
 				t.Errorf("row %d: malformed cause %q", i, one.Cause)
 			}
 		}

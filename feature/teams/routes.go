@@ -96,7 +96,8 @@ func (a api) changeQuota(x *http.Exchange, limits command.QuotaLimits, described
 	// A quota that an earlier version has stored can be removed, whatever its prefix is.
 	if limits != (command.QuotaLimits{}) {
 		_, err := siterules.CheckPlaceholders(prefix)
-		if c.PerSite = siterules.HasSitePlaceholder(prefix); c.PerSite && err == nil {
+		c.PerSite = siterules.HasSitePlaceholder(prefix)
+		if c.PerSite && err == nil {
 			err = command.ValidatePerSiteQuota(prefix)
 		}
 		if err != nil {

@@ -167,7 +167,8 @@ func TestShares_SlowDownATeamThatDisplacesRecentHistory(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		_, _, err = b.Get(s.Ctx, "config", client.AtRevision(good.Index, 0))
 		s.Must(err)
-		if time.Sleep(5 * time.Minute); flood() < 200 {
+		time.Sleep(5 * time.Minute)
+		if flood() < 200 {
 			s.Error("the team is slowed down although no other has written recently")
 		}
 	})

@@ -162,7 +162,8 @@ func (c *conn) respond() (keepOpen bool) {
 		}
 		r.Header[f.name] = append(r.Header[f.name], string(f.value))
 	}
-	if c.unread = c.head.length; c.unread > 0 {
+	c.unread = c.head.length
+	if c.unread > 0 {
 		r.Body = c
 	} else {
 		c.beginHangupCheck()
@@ -204,7 +205,8 @@ func (c *conn) Read(p []byte) (n int, err error) {
 			err = io.ErrUnexpectedEOF
 		}
 	}
-	if c.unread -= int64(n); c.unread == 0 {
+	c.unread -= int64(n)
+	if c.unread == 0 {
 		c.beginHangupCheck()
 		return n, io.EOF
 	}

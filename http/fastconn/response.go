@@ -78,7 +78,8 @@ func (w *Response) Write(b []byte) (int, error) {
 		}
 		return len(b), w.err
 	}
-	if w.sent += int64(len(b)); w.sent > w.length || !w.hasBody() {
+	w.sent += int64(len(b))
+	if w.sent > w.length || !w.hasBody() {
 		panic("http: a reply is longer than it was declared")
 	}
 	w.gather(b)

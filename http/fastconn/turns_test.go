@@ -19,12 +19,14 @@ func TestTakesTurns_StaysOffAfterClientPipelines(t *testing.T) {
 	if n := waits(100); n != 100-turnsAfter+1 {
 		t.Errorf("waited behind %d of 100 requests", n)
 	}
-	if c.turns.unsure = true; waits(1) != 0 || waits(1) != 1 {
+	c.turns.unsure = true
+	if waits(1) != 0 || waits(1) != 1 {
 		t.Error("only behind a body that was read to the byte may more be in the socket")
 	}
 	c.to = 1
 	waits(1)
-	if c.to = 0; waits(100) != 0 {
+	c.to = 0
+	if waits(100) != 0 {
 		t.Error("waited for a client that has sent ahead")
 	}
 }

@@ -158,7 +158,8 @@ func (d *Distribution) replace(next record) {
 		d.changed[placed{h.site, r}] = true
 	}
 	next.holders = r.holders
-	if *r = next; r.token != nil {
+	*r = next
+	if r.token != nil {
 		d.countToken(r, 1)
 	}
 	if !r.exists {

@@ -30,7 +30,8 @@ func TestDetectClone_NeedsProof(t *testing.T) {
 	} {
 		for _, both := range [][]EdgeConnection{{test.a, test.b}, {test.b, test.a}} {
 			s := EdgeSighting{EdgeReport: command.EdgeReport{Applied: 7}, Connections: both}
-			if s.DetectClone(time.Second); s.Cloned != test.cloned || (s.Applied == 0) != test.cloned {
+			s.DetectClone(time.Second)
+			if s.Cloned != test.cloned || (s.Applied == 0) != test.cloned {
 				t.Errorf("%s: %+v", name, s)
 			}
 		}
@@ -46,7 +47,8 @@ func TestMerge_KeepsWhatOnlyAFormerUpstreamKnows(t *testing.T) {
 	} {
 		for _, both := range [][2]command.EdgeReport{{test.a, test.b}, {test.b, test.a}} {
 			s := EdgeSighting{EdgeReport: both[0]}
-			if s.Merge(EdgeSighting{EdgeReport: both[1]}); s.EdgeReport != test.want {
+			s.Merge(EdgeSighting{EdgeReport: both[1]})
+			if s.EdgeReport != test.want {
 				t.Errorf("%+v gives %+v", both, s.EdgeReport)
 			}
 		}

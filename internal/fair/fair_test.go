@@ -19,7 +19,8 @@ func TestPool_StopsTheLargestOwnerFirstAndLeavesRoom(t *testing.T) {
 		}
 	}
 	p.Add(0, capacity/10)
-	if fill(1); float64(p.Total()) < accounting.ScarceAt*capacity || !p.Allows(0, capacity/20, capacity) {
+	fill(1)
+	if float64(p.Total()) < accounting.ScarceAt*capacity || !p.Allows(0, capacity/20, capacity) {
 		t.Errorf("the largest owner has stopped at a total of %d", p.Total())
 	}
 	for owner := range 20 {
@@ -57,7 +58,8 @@ func TestSemaphore_ServesOwnersInTurn(t *testing.T) {
 					s.Release(u, 1)
 				}
 			}()
-			if synctest.Wait(); owner == 3 {
+			synctest.Wait()
+			if owner == 3 {
 				cancel()
 			}
 		}

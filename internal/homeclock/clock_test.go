@@ -110,7 +110,8 @@ func TestLatest_GoesBackOnlyForACorrectionAndReportsIt(t *testing.T) {
 			if err := clock.Save(path, true, true); err != nil {
 				t.Fatal(err)
 			}
-			if host.set(c.skew); c.restart {
+			host.set(c.skew)
+			if c.restart {
 				clock = New(host)
 				clock.Load(path)
 			}
@@ -239,7 +240,8 @@ func TestExpired_AsksForASyncAgainAfterTheClockWasCorrected(t *testing.T) {
 	if err := clock.Save(filepath.Join(t.TempDir(), "clock"), true, false); err != nil {
 		t.Fatal(err)
 	}
-	if clock.Expired(time.Now()); len(clock.Urgent()) == 0 {
+	clock.Expired(time.Now())
+	if len(clock.Urgent()) == 0 {
 		t.Error("no sync was requested")
 	}
 }
@@ -252,12 +254,14 @@ func TestFollow_CorrectsEveryJumpAndIsOtherwiseQuiet(t *testing.T) {
 		for _, skew := range []time.Duration{-30 * year, 3 * day, -time.Hour, 0} {
 			host.set(skew)
 			time.Sleep(2 * pollPeriod)
-			if wantOff(t, "Now", clock.Now(), 0); clock.Correction() != -skew {
+			wantOff(t, "Now", clock.Now(), 0)
+			if clock.Correction() != -skew {
 				t.Errorf("the correction is %v for a skew of %v", clock.Correction(), skew)
 			}
 		}
 		home.asked.Store(0)
-		if time.Sleep(comparePeriod * 3 / 2); home.asked.Load() != 1 {
+		time.Sleep(comparePeriod * 3 / 2)
+		if home.asked.Load() != 1 {
 			t.Errorf("asked %d times, want 1", home.asked.Load())
 		}
 	})
@@ -310,7 +314,8 @@ func TestLoad_ReadsTheReleasedFormatAndIgnoresCorruption(t *testing.T) {
 			if err := os.WriteFile(path, sample, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			if clock.Load(path); !clock.Now().Equal(want) {
+			clock.Load(path)
+			if !clock.Now().Equal(want) {
 				t.Errorf("got %v, want %v", clock.Now(), want)
 			}
 			sample[9] ^= 1

@@ -57,10 +57,12 @@ func TestLease_CountsFromTheClaimAndStaysExpired(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		task := Task{Leader: &fakeLeader{held: true, delay: time.Second}, Eligible: func() bool { return true }}
 		lease := task.Acquire(t.Context())
-		if time.Sleep(Duration - time.Second); lease.Expired() {
+		time.Sleep(Duration - time.Second)
+		if lease.Expired() {
 			t.Error("the lease expired early")
 		}
-		if time.Sleep(time.Nanosecond); !lease.Expired() {
+		time.Sleep(time.Nanosecond)
+		if !lease.Expired() {
 			t.Error("the leader's delay extended the lease")
 		}
 		if !lease.Renew(t.Context(), nil) || !lease.Expired() {

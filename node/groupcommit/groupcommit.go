@@ -202,7 +202,8 @@ func (g *Group) next() *batch {
 		taken++
 		g.bytes -= len(p.Encoded)
 		if g.backlog && g.cfg.Admit != nil {
-			if p.err = g.cfg.Admit(p.Write); p.err != nil {
+			p.err = g.cfg.Admit(p.Write)
+			if p.err != nil {
 				close(p.done)
 				continue
 			}
@@ -211,7 +212,8 @@ func (g *Group) next() *batch {
 	}
 	clear(g.pending[len(writes):taken])
 	g.pending = g.pending[taken:]
-	if g.backlog = len(g.pending) > 0; !g.backlog {
+	g.backlog = len(g.pending) > 0
+	if !g.backlog {
 		g.pending = nil
 	}
 	if len(writes) == 0 {

@@ -58,7 +58,8 @@ func (t *pacer) ready(waiting, inFlight int) bool {
 // call to Submit.
 func (t *pacer) observe(writes int, latency time.Duration, contended bool) {
 	p := &t.period
-	if p.entries++; p.entries <= settleEntries {
+	p.entries++
+	if p.entries <= settleEntries {
 		return
 	}
 	p.writes, p.latency = p.writes+writes, p.latency+latency

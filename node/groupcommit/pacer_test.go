@@ -232,7 +232,8 @@ func TestPacer_RarelyTriesSerialUnderLightLoad(t *testing.T) {
 func TestPacer_WaitsForAllOfAFewWriters(t *testing.T) {
 	for writers, want := range map[int]int{1: 1, 3: 3, 15: 15, 16: 15, 64: 60} {
 		p := pacer{serial: true}
-		if p.expectWriters(0, writers); p.awaited != want {
+		p.expectWriters(0, writers)
+		if p.awaited != want {
 			t.Errorf("after %d writes, the next entry waits for %d, want %d", writers, p.awaited, want)
 		}
 	}

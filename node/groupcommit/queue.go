@@ -57,7 +57,8 @@ func (g *Group) sweep() {
 		}
 		return expired
 	})
-	if g.sweeping = len(g.pending) > 0; g.sweeping {
+	g.sweeping = len(g.pending) > 0
+	if g.sweeping {
 		time.AfterFunc(sweepInterval, g.sweep)
 	}
 }

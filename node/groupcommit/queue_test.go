@@ -94,7 +94,8 @@ func TestGroup_RejectsWritesWhenTheQueueIsFull(t *testing.T) {
 						results <- err
 					}()
 				}
-				if synctest.Wait(); len(results) > 0 {
+				synctest.Wait()
+				if len(results) > 0 {
 					t.Errorf("one of %d writes was rejected: %v", tc.fit, <-results)
 				}
 				select {

@@ -61,7 +61,8 @@ func DecodeChange(f *bytesutil.Fields) (c command.Change) {
 	if kind == changeExpiring {
 		r.TTL = time.Duration(f.Uvarint())
 	}
-	if c.Deleted = kind == changeDelete; !c.Deleted {
+	c.Deleted = kind == changeDelete
+	if !c.Deleted {
 		r.CreateRevision, r.Flags, r.LockIndex = f.Uvarint(), f.Uvarint(), f.Uvarint()
 		r.Session, r.Value = string(f.Bytes()), f.Bytes()
 	}

@@ -67,7 +67,8 @@ func corruptText(t *testing.T, path, text string) {
 	}
 	for from := 0; ; from++ {
 		i := bytes.Index(data[from:], []byte(text))
-		if from += i; i < 0 {
+		from += i
+		if i < 0 {
 			return
 		}
 		overwrite(t, path, from, text[0]^0x20)
@@ -202,7 +203,8 @@ func TestOpen_AcceptsADeepTreeThatGrowsAndShrinks(t *testing.T) {
 		for k, first := 0, random.IntN(2000); k < random.IntN(400); k++ {
 			key := fmt.Sprintf("%04d/%0200d", (first+k)%2000, 0) // long keys make the tree deep
 			c := set(u.Head.Revision, k, key, strings.Repeat("v", random.IntN(2)*random.IntN(3000)))
-			if c.Deleted = round/50%2 == 1; c.Deleted {
+			c.Deleted = round/50%2 == 1
+			if c.Deleted {
 				delete(live, key)
 			} else {
 				live[key] = true

@@ -20,7 +20,8 @@ func wantRoundTrip[T any](t *testing.T, encoded []byte, decode func(*bytesutil.F
 	}
 	for n := range encoded {
 		f := bytesutil.Fields{Left: encoded[:n]}
-		if decode(&f); !f.Failed() {
+		decode(&f)
+		if !f.Failed() {
 			t.Errorf("%d of the %d bytes of %+v were accepted", n, len(encoded), want)
 		}
 	}

@@ -179,7 +179,8 @@ func TestPageSums_ForgetALeafThatHasBecomeAnOverflowPage(t *testing.T) {
 	rd, reused := r.current.Load().reader, 0
 	eachNode(before, func(offset int, n boltfile.Node) {
 		if bytes.HasPrefix(rd.data[offset:], []byte("LLLL")) {
-			if reused++; rd.isIntact(n.Page) {
+			reused++
+			if rd.isIntact(n.Page) {
 				t.Errorf("the earlier content of page %d is accepted", offset/os.Getpagesize())
 			}
 		}

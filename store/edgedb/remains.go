@@ -65,7 +65,8 @@ var errGap = command.ErrCorrupt.With("%s has lost a page that this read may need
 func (c *cursor) moveInRemains(from []byte, i int) error {
 	r := c.tree.remains
 	var next record
-	if c.ok = i < len(r.records); c.ok {
+	c.ok = i < len(r.records)
+	if c.ok {
 		next = r.records[i]
 	}
 	if !c.skipping && r.gaps.overlap(from, next.key) {

@@ -163,7 +163,8 @@ func (res *rescued) reconcile(found []foundRecord, spare *spare, unlisted bool) 
 		return err
 	}
 	whole := spare != nil && res.reconcileCatalog(spare)
-	if res.confirmed = res.totals() == res.meta.totals; res.confirmed {
+	res.confirmed = res.totals() == res.meta.totals
+	if res.confirmed {
 		res.remains.gaps = nil
 		return nil
 	}

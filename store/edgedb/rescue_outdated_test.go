@@ -32,7 +32,8 @@ func newBusyReplica(t *testing.T, random *rand.Rand) *busyReplica {
 		u.Head.Oldest = rev - min(rev, retained)
 		for k, i := range random.Perm(keys)[:n] {
 			c := set(rev, k, fmt.Sprintf("config/%03d", i), fmt.Sprint(rev, strings.Repeat("v", 50)))
-			if c.Deleted = values[c.Record.Key] != "" && random.IntN(5) == 0; c.Deleted {
+			c.Deleted = values[c.Record.Key] != "" && random.IntN(5) == 0
+			if c.Deleted {
 				c.Record.Value = nil
 			}
 			u.Changes, values[c.Record.Key] = append(u.Changes, c), string(c.Record.Value)
@@ -68,7 +69,8 @@ func (b *busyReplica) countServed(t *testing.T, what string, r *Replica) (served
 		if errors.Is(err, command.ErrCorrupt) {
 			continue
 		}
-		if served++; string(rec.Value) != want || (err != nil && !errors.Is(err, command.ErrKeyNotFound)) {
+		served++
+		if string(rec.Value) != want || (err != nil && !errors.Is(err, command.ErrKeyNotFound)) {
 			t.Errorf("%s: %s at revision %d is %.5q with error %v, want %.5q", what, key, v.Revision(), rec.Value, err, want)
 			break
 		}

@@ -57,7 +57,8 @@ func newSpecimen(t *testing.T, settingSize int) *specimen {
 		for k, key := range slices.Sorted(maps.Keys(values)) {
 			c := set(m.revision, k, key, values[key])
 			c.Deleted = values[key] == ""
-			if u.Changes = append(u.Changes, c); m.revision > specimenOldest {
+			u.Changes = append(u.Changes, c)
+			if m.revision > specimenOldest {
 				m.changes = append(slices.Clip(m.changes), key+"="+values[key])
 			}
 		}
@@ -217,7 +218,8 @@ func TestOpen_LosesOnlyTheKeysOfATornPage(t *testing.T) {
 			what := fmt.Sprintf("bytes %v of page %d zeroed", part, offset/size)
 			o := sp.open(t, what, func(files map[string][]byte) { clear(files[replicaName][offset+part[0] : offset+part[1]]) })
 			// A leaf may continue in overflow pages.
-			if lost += len(o.keys); o.empty || o.fellBack || len(o.settings) > 0 || len(o.keys) > max(sp.keysIn(offset, offset+size), 3) {
+			lost += len(o.keys)
+			if o.empty || o.fellBack || len(o.settings) > 0 || len(o.keys) > max(sp.keysIn(offset, offset+size), 3) {
 				t.Errorf("%s: %+v", what, o)
 			}
 		}

@@ -151,7 +151,8 @@ func readSpare(path string, settings *Catalog) *spare {
 	for n := f.Uvarint(); n > 0 && !f.Failed(); n-- {
 		p.index = append(p.index, record{f.Bytes(), f.Bytes(), true})
 	}
-	if p.catalog = decodeEntries(f); p.catalog == nil {
+	p.catalog = decodeEntries(f)
+	if p.catalog == nil {
 		return nil
 	}
 	names := func(name string, digest uint64) bool {

@@ -41,7 +41,8 @@ func TestOpen_RejectsAllTokensAfterARevocationWithoutReservedSpace(t *testing.T)
 	restart()
 	wantTokens(t, r, 0, nil) // a full disk alone rejects nothing
 	r.applyInMemory(r.State().Head, CatalogDiff{Delete: []string{tokenEntry(1)}})
-	if wantTokens(t, r, 1, nil); !r.MayForgetRevocations() {
+	wantTokens(t, r, 1, nil)
+	if !r.MayForgetRevocations() {
 		t.Error("the failed write is not reported")
 	}
 	upstream := r.State().Catalog

@@ -18,7 +18,8 @@ func wantTokens(t *testing.T, r *Replica, revoked int, want error) {
 	t.Helper()
 	for i := range revoked + 1 {
 		_, valid, err := r.State().entry(tokenEntry(i))
-		if wantError(t, err, want); valid != (i == 0 && want == nil) {
+		wantError(t, err, want)
+		if valid != (i == 0 && want == nil) {
 			t.Fatalf("token %d is valid: %v", i, valid)
 		}
 	}
@@ -44,7 +45,8 @@ func TestOpen_RejectsAllTokensIfRevocationsDidNotFit(t *testing.T) {
 		for range 2 {
 			r = open(t, crashed(t, r))
 			wantTokens(t, r, c.revoked, c.want)
-			if wantContents(t, r, "kept=v"); r.State().Catalog.get(mode) == nil {
+			wantContents(t, r, "kept=v")
+			if r.State().Catalog.get(mode) == nil {
 				t.Error("the ACL mode is lost")
 			}
 			r.Check()

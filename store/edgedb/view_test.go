@@ -168,7 +168,8 @@ func TestExport_StaysAtItsRevision(t *testing.T) {
 	must(t, r.Apply(next(r, numbered("k", keys, "old")...)))
 	var got []string
 	must(t, r.Export(t.Context(), "k", 0, func(rec command.Record) error {
-		if got = append(got, rec.Key, string(rec.Value)); rec.Key == "k00000" {
+		got = append(got, rec.Key, string(rec.Value))
+		if rec.Key == "k00000" {
 			return r.Apply(next(r, "k02999", "new", "k5", "new"))
 		}
 		return nil

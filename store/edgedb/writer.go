@@ -172,7 +172,8 @@ type batch struct {
 // add adds a change, and reports whether the batch is free of errors.
 func (b *batch) add(c command.Change) bool {
 	b.pending = append(b.pending, c)
-	if b.bytes += len(c.Record.Key) + len(c.Record.Value); len(b.pending) >= batchRecords || b.bytes >= batchBytes {
+	b.bytes += len(c.Record.Key) + len(c.Record.Value)
+	if len(b.pending) >= batchRecords || b.bytes >= batchBytes {
 		_ = b.flush() // the error is kept
 	}
 	return b.err == nil

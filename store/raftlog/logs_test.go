@@ -636,7 +636,8 @@ func TestOpen_RejectsCorruptionBeforeEndOfWAL(t *testing.T) {
 			bit byte
 		}{{0, 1}, {0, 2}, {0, 0x40}, {4, 0x10}, {4, 0x80}, {5, 1}} {
 			b := bytes.Clone(whole)
-			if b[at+flip.off] ^= flip.bit; flip.off > 0 && whole[at] == segment.FrameCommit {
+			b[at+flip.off] ^= flip.bit
+			if flip.off > 0 && whole[at] == segment.FrameCommit {
 				continue // raft-wal verifies only the checksum of the last write
 			}
 			if err := opens(b); err == nil {
@@ -912,7 +913,8 @@ func TestSetPeer_SurvivesRestart(t *testing.T) {
 			t.Fatal(err)
 		}
 		l = reopen()
-		if delete(want, "n2-a"); !reflect.DeepEqual(l.Peers(), want) {
+		delete(want, "n2-a")
+		if !reflect.DeepEqual(l.Peers(), want) {
 			t.Errorf("peers %v", l.Peers())
 		}
 	})

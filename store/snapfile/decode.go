@@ -229,7 +229,8 @@ func (a *decoder) readState(file io.Reader, size int64) error {
 		return command.ErrSnapshotFile.With("revision %d leaves none to go on with", a.info.Reached())
 	}
 	if a.to.Begin != nil {
-		if a.visitErr = a.to.Begin(&a.info); a.visitErr != nil {
+		a.visitErr = a.to.Begin(&a.info)
+		if a.visitErr != nil {
 			return a.visitErr
 		}
 	}
@@ -262,7 +263,8 @@ func (a *decoder) readState(file io.Reader, size int64) error {
 				a.info.EphemeralKeys++
 			}
 			NoteMirrored(&rec, &a.info.Mirrored)
-			if a.visitErr = a.to.Record(at, &rec); a.visitErr != nil {
+			a.visitErr = a.to.Record(at, &rec)
+			if a.visitErr != nil {
 				return a.visitErr
 			}
 		case itemEnd:

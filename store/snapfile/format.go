@@ -134,7 +134,8 @@ func decodeRecord(body []byte) (at schema.Position, rec command.Record, err erro
 	rec.CreateRevision, rec.Flags, rec.LockIndex = f.Uvarint(), f.Uvarint(), f.Uvarint()
 	rec.Session, rec.Key, rec.Value = string(f.Bytes()), string(f.Bytes()), f.Bytes()
 	if len(f.Left) > 0 {
-		if rec.TTL = time.Duration(f.Uvarint()); rec.TTL == 0 {
+		rec.TTL = time.Duration(f.Uvarint())
+		if rec.TTL == 0 {
 			f.Fail("a TTL")
 		}
 	}

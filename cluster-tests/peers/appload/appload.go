@@ -86,7 +86,8 @@ func Run(ctx context.Context, cfg Config, dial Dial) (Result, error) {
 	defer cancel()
 	stores := make([]Store, cfg.Goroutines)
 	for i := range stores {
-		if stores[i] = stores[0]; i == 0 || cfg.OwnClients {
+		stores[i] = stores[0]
+		if i == 0 || cfg.OwnClients {
 			s, err := dial(cfg.Address)
 			if err != nil {
 				return Result{}, err

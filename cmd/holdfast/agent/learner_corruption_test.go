@@ -55,11 +55,14 @@ func TestLearner_LosesOnlyTheKeysOnATornPage(t *testing.T) {
 			for i := 0; i < keys; i += 10 {
 				if _, _, err := h.KV().Get(w.Ctx, name(i), client.Stale()); err == nil {
 					served = name(i)
-				} else if lost += 10; !errors.Is(err, command.ErrCorrupt) {
+				} else if errors.Is(err, command.ErrCorrupt) {
+					lost += 10
+				} else {
 					w.Errorf("page %d: %v", at/size, err)
 				}
 			}
-			if losses += lost; lost > size/64+10 {
+			losses += lost
+			if lost > size/64+10 {
 				w.Errorf("page %d: about %d of %d keys are lost", at/size, lost, keys)
 			} else {
 				for _, token := range tokens {

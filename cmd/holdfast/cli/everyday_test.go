@@ -70,7 +70,8 @@ func testKVEdit(t *testing.T) {
 		}
 		var kept []byte
 		if files, _ := filepath.Glob(dir + "/*/*"); len(files) > 0 {
-			if kept, _ = os.ReadFile(files[0]); r.Status != 1 || !strings.Contains(r.Err, files[0]) {
+			kept, _ = os.ReadFile(files[0])
+			if r.Status != 1 || !strings.Contains(r.Err, files[0]) {
 				t.Errorf("%s: the error does not name %s: %+v", name, files[0], r)
 			}
 		}

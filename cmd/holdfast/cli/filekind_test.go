@@ -56,7 +56,8 @@ func TestFileCommands_NameTheCommandForAnotherKindOfFile(t *testing.T) {
 			t.Fatal(err)
 		}
 		r := clitest.Run(t, "", append(c.args, path)...)
-		if r.WantError(t, path+" "+c.is, c.about); r.Status != 1 {
+		r.WantError(t, path+" "+c.is, c.about)
+		if r.Status != 1 {
 			t.Errorf("%q: status %d", c.args, r.Status)
 		}
 	}

@@ -392,7 +392,8 @@ func TestKVFiles_ReplacesItsOwnFilesWithALaterRevisionWhileCutOff(t *testing.T) 
 		clitest.Run(t, "", args...)
 		c.write()
 		c.set(c.a, cutOff)
-		if r := clitest.Run(t, "", args...); versionInFile(file)() != 2 {
+		r := clitest.Run(t, "", args...)
+		if versionInFile(file)() != 2 {
 			t.Errorf("%s: %+v", command, r)
 		}
 	}

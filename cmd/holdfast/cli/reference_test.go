@@ -68,7 +68,8 @@ func markdownDescription(cmd *cobra.Command) string {
 			if n < 0 {
 				n = len(lines)
 			}
-			if text := strings.Join(lines[:n], "\n"); indented {
+			text := strings.Join(lines[:n], "\n")
+			if indented {
 				b.WriteString("```text\n" + text + "\n```\n\n")
 			} else {
 				b.WriteString(reflow(markdown(text), pageWidth) + "\n")
@@ -129,7 +130,8 @@ func sharedFlags(root *cobra.Command) map[string]string {
 			}
 			for _, f := range section.Flags {
 				row := flagRow(f)
-				if uses[row]++; uses[row] >= 3 && uses[row] > uses[shared[f.Name]] {
+				uses[row]++
+				if uses[row] >= 3 && uses[row] > uses[shared[f.Name]] {
 					shared[f.Name] = row
 				}
 			}

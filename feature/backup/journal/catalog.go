@@ -219,7 +219,8 @@ func (c *Catalog) findMisnamed() {
 func (c *Catalog) separateForeign() {
 	count, own := map[string]int{}, ""
 	for _, f := range c.files {
-		if count[f.To.Cluster]++; count[f.To.Cluster] > count[own] {
+		count[f.To.Cluster]++
+		if count[f.To.Cluster] > count[own] {
 			own = f.To.Cluster
 		}
 	}

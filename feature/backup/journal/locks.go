@@ -119,7 +119,8 @@ func (t *Locks) InFile(info *snapfile.Info, prefix string) snapfile.SourceLocks 
 	for _, l := range t.Current() {
 		key := string(l.Key)
 		_, known := t.sessions[l.Session.ID]
-		if l.Unknown = !known; l.Unknown && command.IsContenderKey(key) { // an ephemeral key does not name its session
+		l.Unknown = !known
+		if l.Unknown && command.IsContenderKey(key) { // an ephemeral key does not name its session
 			l.Session.ID = key[strings.LastIndexByte(key, '/')+1:]
 		}
 		if strings.HasPrefix(key, prefix) && (known || !listed[key]) {

@@ -232,7 +232,8 @@ func (w *Writer) leftovers(c *Catalog) (abandoned []File, held bool) {
 		if !leftover.MatchString(o.Name) {
 			continue
 		}
-		if firstSeen[o] = cmp.Or(w.firstSeen[o], time.Now()); time.Since(firstSeen[o]) > holdTimeout {
+		firstSeen[o] = cmp.Or(w.firstSeen[o], time.Now())
+		if time.Since(firstSeen[o]) > holdTimeout {
 			abandoned = append(abandoned, File{Object: o})
 		} else if strings.HasPrefix(o.Name, holdPrefix) {
 			held = true

@@ -125,7 +125,8 @@ func (d *download) close() {
 
 func (d *download) Read(b []byte) (n int, err error) {
 	for attempt := 1; d.err == nil; attempt++ {
-		if d.err = d.ctx.Err(); d.err != nil {
+		d.err = d.ctx.Err()
+		if d.err != nil {
 			break
 		}
 		n, err = 0, io.ErrUnexpectedEOF

@@ -224,7 +224,8 @@ func TestReader_RejectsATimeAfterTheLastChangeUnlessConfirmed(t *testing.T) {
 		if p, err := r.AtTime(t.Context(), time.Now()); !errors.Is(err, command.ErrNoPointInTime) {
 			t.Errorf("revision %d, %v", p.Revision, err)
 		}
-		if r.ConfirmEnd(time.Now()); must(r.AtTime(t.Context(), time.Now())).Revision != s.Revision() {
+		r.ConfirmEnd(time.Now())
+		if must(r.AtTime(t.Context(), time.Now())).Revision != s.Revision() {
 			t.Error("the confirmed end is not the last revision")
 		}
 	})

@@ -122,7 +122,8 @@ func TestWriter_MakesARollCallOnlyIfAMemberHasMoved(t *testing.T) {
 			home := journal.Home{Epoch: 1, Members: members}
 			_, stop := s.follow(journal.Config{Home: func() journal.Home { return home }})
 			s.write(10, 2*time.Second)
-			if stop(); called.Load() != (i == 2) {
+			stop()
+			if called.Load() != (i == 2) {
 				t.Errorf("with the members %v, roll call: %v", members, called.Load())
 			}
 		}

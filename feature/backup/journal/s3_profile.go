@@ -98,7 +98,8 @@ func trustBundle(config *tls.Config, profile string) error {
 		return err
 	}
 	system, _ := x509.SystemCertPool()
-	if config.RootCAs = cmp.Or(config.RootCAs, system, x509.NewCertPool()); !config.RootCAs.AppendCertsFromPEM(bundle) {
+	config.RootCAs = cmp.Or(config.RootCAs, system, x509.NewCertPool())
+	if !config.RootCAs.AppendCertsFromPEM(bundle) {
 		return fmt.Errorf("%s contains no certificate in PEM format", path)
 	}
 	return nil

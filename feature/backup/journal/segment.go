@@ -69,7 +69,8 @@ func (s *segmentBuilder) empty() bool { return s.to.Revision == s.from.Revision 
 func (s *segmentBuilder) full() bool  { return len(s.data) >= segmentSize }
 
 func (s *segmentBuilder) add(page []byte, to command.PointInTime) error {
-	if s.page, s.to = append(s.page, page...), to; len(s.page) < blockSize {
+	s.page, s.to = append(s.page, page...), to
+	if len(s.page) < blockSize {
 		return nil
 	}
 	return s.seal()

@@ -45,7 +45,8 @@ func (r *Reader) sourceLocks(ctx context.Context, p Point, locks *Locks) (source
 	for _, f := range rest {
 		source.Reached = max(source.Reached, f.To.Revision)
 	}
-	if e.Incomplete = len(rest) > 0 || r.manifest == nil; e.Incomplete {
+	e.Incomplete = len(rest) > 0 || r.manifest == nil
+	if e.Incomplete {
 		locks, read.Stamp = later.locksBeyond(ctx, read, locks, rest)
 		source.Add(locks.Current()...)
 		source.AddPause(locks.pause, read.Stamp)

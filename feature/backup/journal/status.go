@@ -30,7 +30,8 @@ func (w *Writer) Status() (ack command.JournalAck, stuck bool) {
 		ack.RetainedFrom = w.cfg.Now().Add(-w.cfg.Keep).UTC()
 	}
 	if omitted := len(ack.Coverage) - reportedIntervals; omitted > 0 {
-		if ack.Coverage = ack.Coverage[omitted:]; ack.Coverage[0].First.Time.After(ack.RetainedFrom) {
+		ack.Coverage = ack.Coverage[omitted:]
+		if ack.Coverage[0].First.Time.After(ack.RetainedFrom) {
 			ack.RetainedFrom = ack.Coverage[0].First.Time.Add(1)
 		}
 	}

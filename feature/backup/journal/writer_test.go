@@ -108,7 +108,8 @@ func (s *fixture) restore(r *journal.Reader, revision uint64) error {
 	var got, want []string
 	must(snapfile.Read(&snapshotFile, func(rec command.Record) error { got = append(got, fmt.Sprint(rec)); return nil }))
 	must(0, s.Export(s.t.Context(), "", revision, func(rec command.Record) error { want = append(want, fmt.Sprint(rec)); return nil }))
-	if slices.Sort(got); !slices.Equal(got, want) {
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
 		s.t.Fatalf("revision %d is restored as %v, and was %v", revision, got, want)
 	}
 	return nil

@@ -158,7 +158,8 @@ func TestRun_ListsAKeyThatChangesAfterTheFirstBatch(t *testing.T) {
 	var listed []string
 	var total command.UndoProgress
 	sum, err := Run(t.Context(), c, r, func(steps []command.UndoStep, progress command.UndoProgress) error {
-		if total = progress; progress.Keys == batchKeys {
+		total = progress
+		if progress.Keys == batchKeys {
 			c.Put("2000", "new")
 		}
 		for _, s := range steps {

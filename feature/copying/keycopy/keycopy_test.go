@@ -140,7 +140,8 @@ func TestPlan_FailsAfterAnyChangeOfItsKeys(t *testing.T) {
 		for _, move := range []bool{false, true} {
 			c := newCluster(t, "a/same=1 a/x=2 b/same=1")
 			s, err := c.plan(command.CopyRequest{From: "a/", To: "b/", Recurse: true}, move)
-			if c.apply(change); err != nil || c.apply(&command.Txn{Ops: s.Ops}) {
+			c.apply(change)
+			if err != nil || c.apply(&command.Txn{Ops: s.Ops}) {
 				t.Errorf("move %t after %+v gave %s; error %v", move, change, c.contents(), err)
 			}
 		}
@@ -153,7 +154,8 @@ func TestPlan_OfASnapshotIgnoresChangesOfTheSource(t *testing.T) {
 	var s Step
 	err := c.read(func(v command.View) (err error) { s, err = r.Plan(v); return err })
 	c.apply(&command.PutMany{KVs: []command.KV{{Key: "a/x", Value: []byte("2")}, {Key: "a/y"}}})
-	if c.apply(&command.Txn{Ops: s.Ops}); err != nil || c.contents() != "a/x=2 a/y= b/x=1" {
+	c.apply(&command.Txn{Ops: s.Ops})
+	if err != nil || c.contents() != "a/x=2 a/y= b/x=1" {
 		t.Errorf("got %s, %v", c.contents(), err)
 	}
 }

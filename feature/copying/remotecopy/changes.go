@@ -53,7 +53,8 @@ func (c *Changes) Add(q *ChangeQuery, at command.Position, it Item) bool {
 	if at.Revision == c.Reached.Revision {
 		room = oversize
 	}
-	if c.More = c.bytes >= room*changesBytes || uint64(c.Count) >= room*changesItems; c.More {
+	c.More = c.bytes >= room*changesBytes || uint64(c.Count) >= room*changesItems
+	if c.More {
 		return false
 	}
 	c.Count++

@@ -42,7 +42,8 @@ func readMirrorCoverage(ctx context.Context, s *Snapshot, info Info) (mirrorCove
 	from := ""
 	for range len(info.Mirrors) + 1 {
 		p, err := s.read(ctx, Query{Range: Range{From: from}, Limit: 1})
-		if c.narrower = len(p.Items) == 0; err != nil || c.narrower {
+		c.narrower = len(p.Items) == 0
+		if err != nil || c.narrower {
 			return c, err
 		}
 		i := c.mirrorAbove(p.Items[0].Key)

@@ -71,7 +71,8 @@ func TestSend_ComparesLifetimes(t *testing.T) {
 			if got := send(t, command.JobSpec{Mode: c.mode}, a.under(""), b.under("")); got != c.results {
 				t.Errorf("the results are %q, want %q", got, c.results)
 			}
-			if b.wantContent(c.want); c.results != "moved:k" {
+			b.wantContent(c.want)
+			if c.results != "moved:k" {
 				a.wantContent(c.from)
 			}
 		})
@@ -102,7 +103,8 @@ func TestCompare_FindsDifferentTTLs(t *testing.T) {
 	for from, to := range map[*testNode]*testNode{a: b, b: a} {
 		var detail string
 		task := Task{From: from.under(""), To: []Store{to.under("")}, Counter: &Counter{Each: func(r command.KeyResult) { detail = r.Detail }}}
-		if must(t, task.Compare(t.Context(), SnapshotOptions{})); detail != "TTLs differ" {
+		must(t, task.Compare(t.Context(), SnapshotOptions{}))
+		if detail != "TTLs differ" {
 			t.Errorf("the detail is %q", detail)
 		}
 	}
@@ -127,7 +129,8 @@ func TestMirror_AddsTTLsAfterUpgradeOrNamesTheirLoss(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			m := &Mirror{ID: "m", From: from, To: to, Retry: forever, Counter: &Counter{}, Switch: true}
-			if must(t, m.Run(ctx)); strings.Contains(m.Losses(), `: 1, such as "k"`) == upgraded {
+			must(t, m.Run(ctx))
+			if strings.Contains(m.Losses(), `: 1, such as "k"`) == upgraded {
 				t.Errorf("upgraded: %v, losses: %q", upgraded, m.Losses())
 			}
 		})

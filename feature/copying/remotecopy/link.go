@@ -151,7 +151,8 @@ func tlsConfig(e *command.Endpoint, base *tls.Config) (*tls.Config, error) {
 	conf := cmp.Or(base, &tls.Config{MinVersion: tls.VersionTLS12}).Clone()
 	conf.ServerName = cmp.Or(e.ServerName, conf.ServerName)
 	if e.CA != "" {
-		if conf.RootCAs = x509.NewCertPool(); !conf.RootCAs.AppendCertsFromPEM([]byte(e.CA)) {
+		conf.RootCAs = x509.NewCertPool()
+		if !conf.RootCAs.AppendCertsFromPEM([]byte(e.CA)) {
 			return nil, errors.New("its CA is not a PEM certificate")
 		}
 	}

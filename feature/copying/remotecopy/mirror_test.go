@@ -68,7 +68,8 @@ func unreliable(t *testing.T, random *rand.Rand, c *Cluster) *Cluster {
 			delay := time.Duration(random.Int64N(int64(3 * time.Second)))
 			late.Go(func() { time.Sleep(delay); _, _ = c.Call(ctx, r) })
 		}
-		if reply, err := c.Call(ctx, r); random.IntN(5) > 0 {
+		reply, err := c.Call(ctx, r)
+		if random.IntN(5) > 0 {
 			return reply, err
 		}
 		return nil, command.ErrRemote
@@ -85,7 +86,8 @@ func TestMirror_AppliesEachChangeOnceWhenTwoNodesRunIt(t *testing.T) {
 			time.Sleep(time.Minute)
 		}
 		for i := range 300 {
-			if a.put(fmt.Sprintf("k%d=%d both=%[2]d", i%3, i)); i%7 == 0 {
+			a.put(fmt.Sprintf("k%d=%d both=%[2]d", i%3, i))
+			if i%7 == 0 {
 				a.do(&command.DeleteTree{Prefix: "k"})
 			}
 			time.Sleep(20 * time.Millisecond)

@@ -121,7 +121,8 @@ func (s *Spool) add(it Item) error {
 			return err
 		}
 	}
-	if s.pending, s.held = append(s.pending, p), s.held+len(p.key)+128; s.held >= spoolBatch {
+	s.pending, s.held = append(s.pending, p), s.held+len(p.key)+128
+	if s.held >= spoolBatch {
 		return s.flush()
 	}
 	return nil

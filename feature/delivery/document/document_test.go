@@ -216,7 +216,8 @@ func FuzzRender_KeepsNamesAndValues(f *testing.F) {
 				t.Errorf("%q does not hold %q", text, describe(records))
 			}
 		}
-		if variable := []command.Record{{Key: "p/A", Value: []byte(value)}}; !strings.Contains(value, "\x00") {
+		variable := []command.Record{{Key: "p/A", Value: []byte(value)}}
+		if !strings.Contains(value, "\x00") {
 			if text := render(t, Env, variable); describe(parse(t, Env, text)) != describe(variable) {
 				t.Errorf("%q does not hold %q", text, value)
 			}

@@ -119,7 +119,8 @@ func (p *jsonParser) value() (*node, error) {
 
 // member reads the next member of the container n.
 func (p *jsonParser) member(n *node) error {
-	if p.values++; p.values > maxNodes {
+	p.values++
+	if p.values > maxNodes {
 		return errTooLarge
 	}
 	first, err := p.value()

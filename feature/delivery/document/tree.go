@@ -125,7 +125,8 @@ func (f *flattener) addContainer(prefix string, c member, isRoot bool) error {
 }
 
 func (f *flattener) addKey(key string, m member) error {
-	if f.bytes += len(key) + len(m.text); len(f.records) == maxKeys || f.bytes > maxBytes {
+	f.bytes += len(key) + len(m.text)
+	if len(f.records) == maxKeys || f.bytes > maxBytes {
 		return errTooLarge
 	}
 	f.records = append(f.records, command.Record{Key: key, Value: []byte(m.text), Flags: encodeFlags(m.kind, m.plainName)})

@@ -234,7 +234,8 @@ func (c *yamlConverter) merge(n *node, from member) error {
 		if source.kind != kindMap {
 			return problem.New("refer to a map, as in <<: *defaults", "line %d: only maps can be merged", from.nameLine)
 		}
-		if c.merged += len(source.members); c.merged > 10*maxKeys {
+		c.merged += len(source.members)
+		if c.merged > 10*maxKeys {
 			return errTooLarge
 		}
 		for _, m := range source.members {

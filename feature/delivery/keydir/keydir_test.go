@@ -169,7 +169,8 @@ func TestWriter_ReplacesFilesWithSafeModes(t *testing.T) {
 	stat := func(name string, want fs.FileMode) fs.FileInfo {
 		t.Helper()
 		info, err := os.Stat(filepath.Join(w.Dir, name))
-		if must(t, err); info.Mode().Perm() != want {
+		must(t, err)
+		if info.Mode().Perm() != want {
 			t.Errorf("%s has mode %v, want %v", name, info.Mode(), want)
 		}
 		return info
@@ -233,7 +234,8 @@ func TestWriter_KeepsPermissionsWhenAKeyReturns(t *testing.T) {
 		}
 		for name, mode := range modes {
 			info, err := os.Stat(filepath.Join(w.Dir, name))
-			if must(t, err); info.Mode().Perm() != mode {
+			must(t, err)
+			if info.Mode().Perm() != mode {
 				t.Errorf("prune %v: %s has mode %v", prune, name, info.Mode())
 			}
 		}

@@ -105,7 +105,8 @@ func (r *reader) readDir(folder, location string, parents []string) error {
 	}
 	r.Folders[r.prefix+folder] = true
 	for _, e := range entries {
-		if r.entries++; r.entries > maxEntries || r.bytes > maxTotalSize {
+		r.entries++
+		if r.entries > maxEntries || r.bytes > maxTotalSize {
 			return problem.New("check the path, or use holdfast kv import for bulk data",
 				"%s has more than %d files or %s", r.dir, maxEntries, units.Bytes(maxTotalSize))
 		}

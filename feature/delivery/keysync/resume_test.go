@@ -56,7 +56,8 @@ func TestPlan_GivesTheSameResultAfterAnInterruptionAtAnyPoint(t *testing.T) {
 			for limit, finished := 1, false; !finished; limit++ {
 				got := maps.Clone(old)
 				finished = load(t, got, after, limit)
-				if load(t, got, after, all); !maps.EqualFunc(got, want, equal) {
+				load(t, got, after, all)
+				if !maps.EqualFunc(got, want, equal) {
 					t.Fatalf("%q over %q, repeated after %d operations, leaves %q, want %q", after, before, limit, slices.Sorted(maps.Keys(got)), slices.Sorted(maps.Keys(want)))
 				}
 			}

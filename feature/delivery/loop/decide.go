@@ -109,12 +109,14 @@ func (s *State[T]) decide(p Policy, e Event[T], now time.Time) Action {
 			s.run.unhealthy, s.run.excused, s.run.stepBefore = e.Err, true, Reloading
 			return Wait
 		}
-		if s.Step, s.run.stepBefore = s.run.stepBefore, Reloading; s.Step == Settled { // The program was never told of the write.
+		s.Step, s.run.stepBefore = s.run.stepBefore, Reloading
+		if s.Step == Settled { // The program was never told of the write.
 			return Wait
 		}
 		return Reload
 	case Reloaded:
-		if s.run.loaded = e.Err == nil; s.run.loaded && p.Monitors {
+		s.run.loaded = e.Err == nil
+		if s.run.loaded && p.Monitors {
 			return Verify
 		}
 	case Probed:

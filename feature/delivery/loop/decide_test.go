@@ -78,10 +78,12 @@ func TestNext_ConvergesWithFewReloadsOverRestarts(t *testing.T) {
 			s.pass(time.Hour, func(a Action) bool { return a == failing && (a < Reload || s.Current.ID == "new") })
 			s.restart()
 		}
-		if s.want(t, "old", true); s.counts[Reload] != reloads || s.counts[Check] > 400 {
+		s.want(t, "old", true)
+		if s.counts[Reload] != reloads || s.counts[Check] > 400 {
 			t.Errorf("a day in which action %d fails has the actions %v", failing, s.counts)
 		}
-		if s.pass(12*time.Hour, never); !s.Report(watch).Applied {
+		s.pass(12*time.Hour, never)
+		if !s.Report(watch).Applied {
 			t.Errorf("no convergence after action %d: %+v", failing, s)
 		}
 	}
@@ -112,7 +114,8 @@ func TestNext_ReloadsADaemonAfterABootWithoutGoingBack(t *testing.T) {
 	s := newSite("old", "new")
 	s.restart()
 	s.pass(time.Minute, func(a Action) bool { return down(a) && s.counts[Reload] == 0 })
-	if s.want(t, "new", false); s.counts[Reload] != 1 || s.counts[Restore] != 0 {
+	s.want(t, "new", false)
+	if s.counts[Reload] != 1 || s.counts[Restore] != 0 {
 		t.Errorf("the actions are %v", s.counts)
 	}
 }

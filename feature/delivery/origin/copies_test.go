@@ -13,7 +13,8 @@ func TestOrigin_CopiedDocumentKeepsLaterWrites(t *testing.T) {
 	for _, file := range []string{"f.yaml", "f.env"} {
 		clitest.SucceedLines(t, "kv put app/A first", "kv render app/ -o "+file)
 		text := clitest.ContentsOf(file)
-		if clitest.SucceedLines(t, "kv put app/A first", "kv render app/ -o "+file); !clitest.FileEquals(file, text) {
+		clitest.SucceedLines(t, "kv put app/A first", "kv render app/ -o "+file)
+		if !clitest.FileEquals(file, text) {
 			t.Errorf("%s was rewritten although no value has changed", file)
 		}
 		for _, edit := range []string{"second", "third"} {

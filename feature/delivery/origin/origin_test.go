@@ -78,7 +78,8 @@ func TestSecrets_AreNotLoadedOrPrintedToPublicFiles(t *testing.T) {
 	clitest.WantLine(t, "kv load t.json app/", 1, "a saved token")
 	backup := t.TempDir()
 	clitest.SucceedLines(t, "backup set --to "+backup, "kv put app/a 2 --journaled backup --wait 1m", "backup off --yes")
-	if clitest.RedirectLine(t, "journal print --json "+backup, "f"); !clitest.FileHasMode("f", 0o600) {
+	clitest.RedirectLine(t, "journal print --json "+backup, "f")
+	if !clitest.FileHasMode("f", 0o600) {
 		t.Error("other users can read the journal's values")
 	}
 }

@@ -52,7 +52,8 @@ func TestOrigin_IncludesTheRootOfTheToken(t *testing.T) {
 		clitest.WantLine(t, line+b, 1, "mismatch")
 		clitest.WantLine(t, line, 1, "mismatch")
 	}
-	if clitest.StartProcess(t, strings.Fields("kv pull --watch app/ d"+b)...).Await("mismatch"); !clitest.FileEquals("d/k", []byte("a/app/k")) {
+	clitest.StartProcess(t, strings.Fields("kv pull --watch app/ d"+b)...).Await("mismatch")
+	if !clitest.FileEquals("d/k", []byte("a/app/k")) {
 		t.Error("the watch has replaced the file of another root")
 	}
 	for _, line := range []string{"kv import f.json --prefix a/ --force", "send app/ --file f.json --to here/a/app/ --mode repair --yes", "kv sync d a/app/"} {

@@ -16,7 +16,8 @@ import (
 func expectExit(w *agenttest.World, h *agenttest.Host, text string) {
 	w.Helper()
 	agenttest.Launch(h)
-	if w.Within(agenttest.SettleTime, h.Name+" exits", h.HasExited); h.Err == nil || !strings.Contains(h.Err.Error(), text) {
+	w.Within(agenttest.SettleTime, h.Name+" exits", h.HasExited)
+	if h.Err == nil || !strings.Contains(h.Err.Error(), text) {
 		w.Errorf("%s has exited with %v, want %q", h, h.Err, text)
 	}
 	agenttest.Stop(h)

@@ -19,7 +19,8 @@ func followVersion(h *agenttest.Host, ctx context.Context, running *sync.WaitGro
 		running.Go(func() {
 			for index := uint64(0); ctx.Err() == nil; {
 				r, meta, err := h.KV().Get(ctx, "app/version", client.Block(index, wait))
-				if index = meta.Index; err == nil {
+				index = meta.Index
+				if err == nil {
 					see(fmt.Sprintf("a query with a wait of %v at %s", wait, h), string(r.Value))
 				} else if ctx.Err() == nil {
 					h.World.Errorf("%s has stopped serving: %v", h, err)
@@ -136,7 +137,8 @@ func TestBlockingQueries_AreNotDelayedAtAnIdleSite(t *testing.T) {
 			time.AfterFunc(idle, func() { n1.Put("key", idle.String()) })
 			_, meta, err := chain[2].KV().Get(w.Ctx, "key", client.Block(index, time.Minute))
 			w.Must(err)
-			if index = meta.Index; time.Since(began)-idle > 3*agenttest.WANLatency {
+			index = meta.Index
+			if time.Since(began)-idle > 3*agenttest.WANLatency {
 				w.Errorf("after %v without a write, one took %v", idle, time.Since(began)-idle)
 			}
 		}

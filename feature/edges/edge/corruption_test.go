@@ -63,7 +63,8 @@ func TestEdge_ServesAllButACorruptKeyWhileCutOffAndRepairsItLater(t *testing.T) 
 		for _, prefix := range []string{"", "b"} { // the corrupt key is the second of the listing, or its first
 			ctx, cancel := context.WithTimeout(w.Ctx, 20*time.Second)
 			_, err = e.KV().Cache(ctx, prefix, client.CacheOptions{})
-			if cancel(); err == nil || !strings.Contains(err.Error(), "corrupt") {
+			cancel()
+			if err == nil || !strings.Contains(err.Error(), "corrupt") {
 				w.Errorf("a cache of %q does not name the corruption: %v", prefix, err)
 			}
 		}

@@ -157,7 +157,8 @@ func TestEdge_AppliesRevocationsThatItCannotStore(t *testing.T) {
 				expectRevoked := func() {
 					w.Helper()
 					w.Within(5*time.Second, "the prefix is withdrawn", func() bool { return slices.Equal(e.Status().Edge.Subset, []string{"kept/"}) })
-					if e.Expect("kept/key", "value"); works() {
+					e.Expect("kept/key", "value")
+					if works() {
 						w.Fatal("the deleted token works")
 					}
 				}
@@ -249,7 +250,8 @@ func TestEdge_WithFullDiskAppliesRevocationsAtOnce(t *testing.T) {
 			w.Within(agenttest.SettleTime, "the token works", works)
 			_, err := n1.KV().DeleteToken(w.Ctx, token.AccessorID)
 			w.Must(err)
-			if time.Sleep(time.Second); works() {
+			time.Sleep(time.Second)
+			if works() {
 				w.Fatal("the deleted token works")
 			}
 		}

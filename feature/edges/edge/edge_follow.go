@@ -165,7 +165,8 @@ func (f *follower) begin(ctx context.Context) error {
 		if f.keepsLostPrefixes.Load() {
 			return f.awaitKeyChoice(ctx)
 		}
-		if f.offered = plan.Subset; f.offered == nil {
+		f.offered = plan.Subset
+		if f.offered == nil {
 			f.offered = f.cfg.Replica.State().Wanted()
 		}
 		if plan.Later {
@@ -553,7 +554,8 @@ func (e *Edge) isStalled() bool {
 // response, because the upstream takes it as proof that the siblings were alive then.
 func (f *follower) report() protocol.Report {
 	r := f.ownReport()
-	if r.Paused = f.paused; !r.Paused {
+	r.Paused = f.paused
+	if !r.Paused {
 		f.fed = f.server.Fed()
 		r.Fed, r.InOrder = f.fed, f.relay.hasOlderSibling()
 	}

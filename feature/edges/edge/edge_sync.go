@@ -224,7 +224,8 @@ func (s *syncer) setAside(old edgedb.Head, keys command.Subset) error {
 		return nil
 	}
 	return s.work.FindLoss(s.head, keys, s.lostAfter, func(l *edgedb.Loss) error {
-		if s.lost = s.lost || l.Proven; !s.lost {
+		s.lost = s.lost || l.Proven
+		if !s.lost {
 			return nil
 		}
 		return s.cfg.SetAside(old, l)

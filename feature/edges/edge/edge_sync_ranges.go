@@ -276,7 +276,8 @@ func (f *follower) nextPage(ctx context.Context, ranges []command.Versions, olde
 		}
 	}
 	p.size = len(fields.Left)
-	if p.changes = protocol.DecodeChanges(fields); fields.Failed() || complete > uint64(n) || (complete == 0 && len(p.changes) == 0) {
+	p.changes = protocol.DecodeChanges(fields)
+	if fields.Failed() || complete > uint64(n) || (complete == 0 && len(p.changes) == 0) {
 		return p, fmt.Errorf("%s sent an invalid page of keys", f.from.link.Peer.Name)
 	}
 	p.remaining = ranges[complete:]

@@ -250,7 +250,8 @@ func TestRelay_GivesReadYourWritesAndConsistentReads(t *testing.T) {
 		// quickly fails the test if an operation waits for a timer instead of the network.
 		quickly := func(what string, do func()) {
 			began := time.Now()
-			if do(); time.Since(began) > 6*agenttest.WANLatency {
+			do()
+			if time.Since(began) > 6*agenttest.WANLatency {
 				w.Errorf("%s took %v", what, time.Since(began))
 			}
 		}
@@ -396,7 +397,8 @@ func TestEdge_IdleSiteStaysWithinWANBudget(t *testing.T) {
 					}
 				})
 				perDay := float64(traffic()-before) / 1e6 * float64(24*time.Hour/window)
-				if w.Logf("%.1f MB a day", perDay); perDay > limit {
+				w.Logf("%.1f MB a day", perDay)
+				if perDay > limit {
 					w.Errorf("an idle site costs more than %d MB a day", limit)
 				}
 			})
@@ -417,7 +419,8 @@ func TestRun_LeavesNoGoroutines(t *testing.T) {
 		for _, h := range append(shop, cutOff, n1) {
 			began := time.Now()
 			h.Cancel()
-			if <-h.Exited; h.Err != nil || time.Since(began) > time.Second {
+			<-h.Exited
+			if h.Err != nil || time.Since(began) > time.Second {
 				w.Errorf("%s stopped after %v with %v", h, time.Since(began), h.Err)
 			}
 		}

@@ -90,7 +90,8 @@ func TestEdge_WithANameInUseIsRefused(t *testing.T) {
 			}
 		}
 		for _, h := range shop {
-			if h.Expect("key", "value", client.Consistent()); n1.Reports()[h.Name].ID != before[h.Name].ID {
+			h.Expect("key", "value", client.Consistent())
+			if n1.Reports()[h.Name].ID != before[h.Name].ID {
 				w.Errorf("%s has been replaced", h)
 			}
 		}
@@ -126,7 +127,8 @@ func TestRun_RejectsTheDataDirectoryOfAnotherRoleOrNode(t *testing.T) {
 			h, valid := c.host, c.host.Config
 			c.edit(&h.Config)
 			agenttest.Launch(h)
-			if w.Within(time.Second, "the node exits", h.HasExited); h.Err == nil || !strings.Contains(h.Err.Error(), want) {
+			w.Within(time.Second, "the node exits", h.HasExited)
+			if h.Err == nil || !strings.Contains(h.Err.Error(), want) {
 				w.Errorf("got %v, want %q", h.Err, want)
 			}
 			agenttest.Stop(h)

@@ -80,7 +80,8 @@ func (e *Edge) reach(ctx context.Context) command.EdgeReach {
 			}
 			if link, err := transport.DialEdge(ctx, conn, e.hello()); err == nil {
 				link.Close()
-				if reached[i] = link.Peer.ID == m.ID; reached[i] && slices.Contains(e.cfg.Join, m.RaftAddr) {
+				reached[i] = link.Peer.ID == m.ID
+				if reached[i] && slices.Contains(e.cfg.Join, m.RaftAddr) {
 					hasListed.Store(true)
 				}
 			}

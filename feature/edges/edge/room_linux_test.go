@@ -54,12 +54,14 @@ func TestReplica_ReportsAndAwaitsRoomForANewCopy(t *testing.T) {
 				filler := filepath.Join(dir, "filler")
 				w.Must(os.WriteFile(filler, make([]byte, free-5<<20), 0o600))
 				used := idle()
-				if w.Logf("an idle minute takes %d bytes, and %d with the problem", usual, used); used > usual*5/4 {
+				w.Logf("an idle minute takes %d bytes, and %d with the problem", usual, used)
+				if used > usual*5/4 {
 					w.Error("the report increases the idle traffic")
 				}
 				expectReport(true)
 
-				if agenttest.Stop(h); role == command.RoleEdge {
+				agenttest.Stop(h)
+				if role == command.RoleEdge {
 					h.Corrupt("to be corrupted")
 				} else {
 					w.Must(os.Remove(filepath.Join(h.Config.DataDir, "stable.db")))
@@ -106,7 +108,8 @@ func TestEdge_GivesUpADownloadThatDoesNotFit(t *testing.T) {
 				dir := agenttest.OnDisk(e, "64m")
 				filler := filepath.Join(dir, "filler")
 				w.Must(os.WriteFile(filler, make([]byte, 58<<20), 0o600))
-				if w.Start(e); c.sibling {
+				w.Start(e)
+				if c.sibling {
 					w.Start(shop[1])
 				}
 				prefix := "big/"
@@ -118,13 +121,15 @@ func TestEdge_GivesUpADownloadThatDoesNotFit(t *testing.T) {
 					n1.Put(fmt.Sprint(prefix, i), w.Noise(100<<10))
 				}
 				n1.Rewrite("big/menu", c.versions, 100<<10)
-				if n1.Limit("shop", "config/", "big/"); c.afterAnOutage {
+				n1.Limit("shop", "config/", "big/")
+				if c.afterAnOutage {
 					time.Sleep(2 * time.Minute) // the history is compacted
 					agenttest.Launch(e)
 				}
 				time.Sleep(time.Minute)
 				before := agenttest.WANBytes(e)
-				if n1.Put("config/price", "new"); !c.afterAnOutage {
+				n1.Put("config/price", "new")
+				if !c.afterAnOutage {
 					w.AwaitValue(5*time.Second, "config/price", "new", e)
 				}
 				if c.sibling {
@@ -186,7 +191,8 @@ func TestEdge_FollowsWithoutRoomToEraseWithdrawnKeys(t *testing.T) {
 				agenttest.Stop(e)
 				agenttest.Launch(e)
 			}
-			if n1.Put("secret/key", "changed"); undo {
+			n1.Put("secret/key", "changed")
+			if undo {
 				n1.Limit("shop", "config/", "secret/")
 			}
 			n1.Put("config/key", "last")
@@ -194,7 +200,8 @@ func TestEdge_FollowsWithoutRoomToEraseWithdrawnKeys(t *testing.T) {
 			if _, _, err := e.KV().Get(w.Ctx, "secret/key"); err == nil {
 				w.Error("the edge serves a key that it has not followed")
 			}
-			if free(); undo {
+			free()
+			if undo {
 				w.AwaitValue(time.Minute, "secret/key", "changed", e)
 			}
 			w.Within(time.Minute, "the report ends", func() bool { return n1.Reports()[e.Name].Problem == "" })
@@ -214,7 +221,8 @@ func TestEdge_RepairsARecordWithoutRoomForACopy(t *testing.T) {
 				agenttest.Stop(e)
 			}
 			e.Corrupt("to be corrupted")
-			if n1.Put("config/price", "new"); !running {
+			n1.Put("config/price", "new")
+			if !running {
 				agenttest.Launch(e)
 			}
 			w.AwaitValue(agenttest.SettleTime, "config/key", "to be corrupted", e)
@@ -223,7 +231,8 @@ func TestEdge_RepairsARecordWithoutRoomForACopy(t *testing.T) {
 			w.CutOff("shop")
 			agenttest.Stop(e)
 			agenttest.Launch(e)
-			if w.AwaitValue(agenttest.SettleTime, "config/price", "newer", e); len(e.Status().Damaged) > 0 {
+			w.AwaitValue(agenttest.SettleTime, "config/price", "newer", e)
+			if len(e.Status().Damaged) > 0 {
 				w.Error("the file is still corrupt")
 			}
 		})

@@ -50,7 +50,8 @@ func TestEdge_GetsCurrentValuesBeforeMissedChanges(t *testing.T) {
 				for _, h := range shop {
 					all, prices = append(all, h.Watch("")), append(prices, h.Watch("price"))
 				}
-				if w.Throttle("shop", slowLink); outage {
+				w.Throttle("shop", slowLink)
+				if outage {
 					w.CutOff("shop")
 				}
 				time.Sleep(10 * time.Second) // pages become small again, and a link that is cut ends
@@ -167,7 +168,8 @@ func TestEdge_ReportsAStreamAsStaleUntilItsReplayEnds(t *testing.T) {
 		w.AwaitValue(6*time.Second, "price", "new", shop...)
 		late := watch("", shop...)
 		for range 8 {
-			if time.Sleep(time.Second); !early.Load() || !late.Load() || unaffected.Load() {
+			time.Sleep(time.Second)
+			if !early.Load() || !late.Load() || unaffected.Load() {
 				w.Fatalf("stale: early %t, late %t, unaffected %t", early.Load(), late.Load(), unaffected.Load())
 			}
 		}

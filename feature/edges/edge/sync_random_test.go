@@ -61,7 +61,8 @@ func TestSynchronize_ConvergesAfterRandomIncidents(t *testing.T) {
 							want[c.Record.Key] = string(c.Record.Value)
 						}
 					}
-					if maps.DeleteFunc(want, func(_, value string) bool { return value == "" }); !maps.Equal(got, want) {
+					maps.DeleteFunc(want, func(_, value string) bool { return value == "" })
+					if !maps.Equal(got, want) {
 						w.Fatalf("%s has wrong keys under %s at revision %d", h, prefix, meta.Applied)
 					}
 				}

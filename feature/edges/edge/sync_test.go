@@ -139,7 +139,8 @@ func TestSynchronize_FinishesHoweverShortHistoryIs(t *testing.T) {
 			if time.Since(began) > time.Minute {
 				w.Fatal("the first copy does not end")
 			}
-			if key := fmt.Sprintf("key/%04d", i*7%300); i%4 == 0 {
+			key := fmt.Sprintf("key/%04d", i*7%300)
+			if i%4 == 0 {
 				_, _, err := n1.KV().Delete(w.Ctx, key)
 				w.Must(err)
 			} else {

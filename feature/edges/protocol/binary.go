@@ -153,7 +153,8 @@ func DecodeUpdate(b []byte, err error) (u Update, _ error) {
 	if has&updateGap != 0 {
 		u.Gap = decodeGap(f)
 	}
-	if u.HasProof = has&updateProof != 0; u.HasProof {
+	u.HasProof = has&updateProof != 0
+	if u.HasProof {
 		u.Proof = time.Duration(f.Varint()) * time.Microsecond
 	}
 	if has&updateRoute != 0 {
@@ -218,7 +219,8 @@ func DecodeRangeRequest(b []byte) (RangeRequest, error) {
 		has = f.Byte()
 	}
 	if has&rangesResume != 0 {
-		if r.Resume = (ResumePoint{int(min(f.Uvarint(), MaxParted)), f.Bytes()}); r.Resume.Size == 0 {
+		r.Resume = (ResumePoint{int(min(f.Uvarint(), MaxParted)), f.Bytes()})
+		if r.Resume.Size == 0 {
 			f.Fail("the size of the received parts")
 		}
 	}

@@ -114,7 +114,8 @@ func planLabels(meter *gainMeter, site string, change *command.LabelChange) (pla
 		plan.refusal = cmp.Or(plan.refusal, errWider("Invalid labels", "AllowWider", lifted...))
 	}
 	was := policies.Select(site, old)
-	if plan.Policy = policies.Select(site, plan.Labels); plan.Policy == was {
+	plan.Policy = policies.Select(site, plan.Labels)
+	if plan.Policy == was {
 		return plan, nil
 	}
 	if !slices.Equal(was.Subset(site), plan.Policy.Subset(site)) {

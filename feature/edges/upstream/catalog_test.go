@@ -53,7 +53,8 @@ func (l *catalogLink) connect() {
 func (l *catalogLink) receive(sent protocol.Update) {
 	u, err := protocol.DecodeUpdate(l.carry(sent.Encode()))
 	l.must(err)
-	if l.reconciler = nil; u.Gap == protocol.GapNone {
+	l.reconciler = nil
+	if u.Gap == protocol.GapNone {
 		l.stored = u.CatalogAfter(l.stored)
 		return
 	}
@@ -77,7 +78,8 @@ func (l *catalogLink) step() {
 	sent := l.feed.page(o, received)
 	page, err := protocol.DecodeCatalogPage(l.carry(sent.Encode()))
 	l.must(err)
-	if l.must(r.Receive(req, page)); r.Done() {
+	l.must(r.Receive(req, page))
+	if r.Done() {
 		l.stored, l.reconciler = r.Catalog, nil
 	} else {
 		l.stored = l.stored.With(r.SafeDiff(l.stored))
@@ -88,7 +90,8 @@ func (l *catalogLink) step() {
 func (l *catalogLink) finish() {
 	l.Helper()
 	for steps := 0; l.reconciler != nil || l.stored.Digest() != l.upstream.Digest(); steps++ {
-		if l.step(); steps > 5000 {
+		l.step()
+		if steps > 5000 {
 			l.Fatal("the catalogs do not converge")
 		}
 	}
@@ -126,7 +129,8 @@ func TestReconciler_FetchesOnlyWhatDiffersInBoundedPages(t *testing.T) {
 	} {
 		l.upstream, l.bytes = l.upstream.With(d), 0
 		l.connect()
-		if l.finish(); l.bytes > 5000 {
+		l.finish()
+		if l.bytes > 5000 {
 			t.Errorf("a reconnection after one %s token took %d bytes", name, l.bytes)
 		}
 	}
@@ -140,7 +144,8 @@ func TestReconciler_RevocationsOvertakeAdditions(t *testing.T) {
 		l.connect()
 		l.finish()
 		l.upstream = l.upstream.With(entries(r, tokenEntries, 5000, 200)).With(edgedb.CatalogDiff{Delete: []string{tokens.Put[0].Name, policy.Name}})
-		if l.bytes = 0; reconnects {
+		l.bytes = 0
+		if reconnects {
 			l.connect()
 		}
 		for l.has(tokens.Put[0].Name) || l.has(policy.Name) {
@@ -150,7 +155,8 @@ func TestReconciler_RevocationsOvertakeAdditions(t *testing.T) {
 			t.Errorf("reconnects=%v: the revocations waited for %d bytes", reconnects, l.bytes)
 		}
 		l.upstream = l.upstream.With(edgedb.CatalogDiff{Delete: []string{tokens.Put[1].Name}})
-		if l.step(); l.has(tokens.Put[1].Name) || l.reconciler == nil {
+		l.step()
+		if l.has(tokens.Put[1].Name) || l.reconciler == nil {
 			t.Errorf("reconnects=%v: a revocation did not arrive with the next of many pages", reconnects)
 		}
 		l.finish()
@@ -231,7 +237,8 @@ func TestCatalogFeed_WithdrawsNothingThatARelayHasYetToFetch(t *testing.T) {
 		if err := feed.check(sibling, &Offer{Catalog: relay.stored}); err == nil || errors.Is(err, command.ErrNotReady) {
 			t.Errorf("after a while, it gets %v", err)
 		}
-		if relay.finish(); feed.check(&protocol.FollowStart{Catalog: 1}, &Offer{Catalog: relay.stored}) != nil {
+		relay.finish()
+		if feed.check(&protocol.FollowStart{Catalog: 1}, &Offer{Catalog: relay.stored}) != nil {
 			t.Error("a relay with a complete catalog rejects a sibling")
 		}
 	})

@@ -53,7 +53,8 @@ func (f *fakeState) Settings(prefix, after string, fn func(command.Setting) bool
 	}
 	slices.Sort(names)
 	for _, name := range names {
-		if f.reads++; !fn(f.settings[name]) {
+		f.reads++
+		if !fn(f.settings[name]) {
 			break
 		}
 	}
@@ -70,7 +71,8 @@ func (f *fakeState) Session(id string) (command.Session, error) {
 
 func (f *fakeState) Sessions(fn func(command.Session) bool) error {
 	for _, s := range f.sessions {
-		if f.reads++; !fn(s) {
+		f.reads++
+		if !fn(s) {
 			break
 		}
 	}
@@ -81,7 +83,8 @@ func (f *fakeState) apply(c *command.SettingsChange) {
 	f.revision++
 	for _, s := range c.Changes {
 		f.touched.add(edgedb.Touched{Kind: edgedb.TouchedSetting, Name: s.Name})
-		if f.settings[s.Name] = (command.Setting{Name: s.Name, Value: s.Value, ModifyRevision: f.revision}); s.Delete {
+		f.settings[s.Name] = (command.Setting{Name: s.Name, Value: s.Value, ModifyRevision: f.revision})
+		if s.Delete {
 			delete(f.settings, s.Name)
 		}
 	}
@@ -154,7 +157,8 @@ func (f *fakeState) changeAtRandom(r *rand.Rand) {
 		f.set(pick(command.SettingTLS, command.SettingsOfLockouts+id, "acl/bootstrap", command.SettingBackup, command.SettingsOfUses+"t1"), id, keep)
 	case 10:
 		f.touched.add(edgedb.Touched{Kind: edgedb.TouchedSession, Name: id})
-		if f.sessions[id] = (command.Session{ID: id, Node: pick(append(edges, "n1")...)}); !keep {
+		f.sessions[id] = (command.Session{ID: id, Node: pick(append(edges, "n1")...)})
+		if !keep {
 			delete(f.sessions, id)
 		}
 	case 11:
@@ -324,7 +328,8 @@ func TestCatalogs_UpdateReadsAndWakesOnlyWhatAChangeConcerns(t *testing.T) {
 		change()
 		state.reads = 0
 		// A policy may select any site, so it costs a few records for each, but none for tokens or sessions.
-		if state.update(t, c); state.reads > 5*len(c.sites) || isClosed(woken) {
+		state.update(t, c)
+		if state.reads > 5*len(c.sites) || isClosed(woken) {
 			t.Errorf("%s made the member read %d records, and wake another site: %v", name, state.reads, isClosed(woken))
 		}
 	}

@@ -45,7 +45,8 @@ func (b *batch) add(c *command.Change) {
 		b.extra += len(b.encoded) - before
 	default:
 		key = strings.Clone(key) // it outlasts the view
-		if b.skipped = append(b.skipped, edgedb.KeySpan{First: key, Last: key}); len(b.skipped) >= searchStep {
+		b.skipped = append(b.skipped, edgedb.KeySpan{First: key, Last: key})
+		if len(b.skipped) >= searchStep {
 			b.skipped = edgedb.Coalesce(b.skipped, protocol.MaxSpans)
 		}
 	}

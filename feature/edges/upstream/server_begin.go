@@ -129,8 +129,11 @@ func (ss *session) plan(ctx context.Context, p *protocol.FollowStart, confirmed 
 	if result.Target != nil {
 		f.head = *result.Target
 		result.LostAfter = cmp.Or(o.Catalog.Cluster().Outages.LostAfter(p.Head.Revision, p.Head.Wall), result.LostAfter)
-	} else if f.complete = slices.Equal(p.Held, o.Subset); f.complete {
-		f.acked = Progress{Revision: p.Head.Revision, Catalog: p.Catalog, Generation: o.Generation, subset: o.Subset}
+	} else {
+		f.complete = slices.Equal(p.Held, o.Subset)
+		if f.complete {
+			f.acked = Progress{Revision: p.Head.Revision, Catalog: p.Catalog, Generation: o.Generation, subset: o.Subset}
+		}
 	}
 	f.sent = command.EndOf(f.head.Revision)
 	result.Resumes = result.Target == nil && f.resume(o, p.Resume)

@@ -178,9 +178,11 @@ func (ss *session) nextUpdate(ctx context.Context, maxBytes int, due bool) (*pro
 	if ss.interleaves() {
 		u.Encoded, f.unsent = cutPart(b.encoded, maxBytes)
 	}
-	if u.Continued = len(f.unsent) > 0; u.Continued {
-		u.More, head = true, f.head.WithCatalogOf(o.Head)
-	} else if u.More = reached != command.EndOf(head.Revision); u.More {
+	u.Continued = len(f.unsent) > 0
+	u.More = u.Continued || reached != command.EndOf(head.Revision)
+	if u.Continued {
+		head = f.head.WithCatalogOf(o.Head)
+	} else if u.More {
 		head = headWithin(o, f.head, reached)
 	}
 	if f.shortcut.Hides(head.Revision) {
@@ -241,7 +243,8 @@ func collect(o *Offer, after command.Position, b collector) (reached command.Pos
 	}
 	reached = after
 	for s := range o.Spans(after.WholeRevision()) {
-		if s.Last = min(s.Last, o.Head.Revision); s.First > s.Last {
+		s.Last = min(s.Last, o.Head.Revision)
+		if s.First > s.Last {
 			break
 		}
 		if skipped := command.EndOf(s.First - 1); reached.Before(skipped) {

@@ -51,7 +51,8 @@ func (f *feed) considerShortcut(o *Offer, page int) {
 	if f.nextSurvey.IsZero() || began.Before(f.nextSurvey) || f.shortcut.Until > 0 || len(f.unsent) > 0 {
 		return
 	}
-	if f.shortcut = f.findShortcut(o, page); f.shortcut.Until == 0 {
+	f.shortcut = f.findShortcut(o, page)
+	if f.shortcut.Until == 0 {
 		f.nextSurvey = began.Add(max(surveyAfter, surveyPause*time.Since(began)))
 	}
 }

@@ -133,7 +133,8 @@ func Fetch(ctx context.Context, c *client.Client, node string, file command.SetA
 		if err != nil {
 			return err
 		}
-		if req.Offset += uint64(len(part.Data)); len(part.Data) == 0 || req.Offset > file.Size {
+		req.Offset += uint64(len(part.Data))
+		if len(part.Data) == 0 || req.Offset > file.Size {
 			return fmt.Errorf("the node has sent %d bytes instead of %d", req.Offset, file.Size)
 		}
 		if _, err := out.Write(part.Data); err != nil {

@@ -177,7 +177,8 @@ func TestStatus_ShowsARecoveredSiteAsOffline(t *testing.T) {
 		f.setOnline("s1", false)
 		f.apply()
 		all, err := f.engine.Serve(f.t.Context(), Request{Action: Get, Spec: spec("r")})
-		if f.must(err); all[0].Targets[0].State != command.SiteOffline {
+		f.must(err)
+		if all[0].Targets[0].State != command.SiteOffline {
 			f.t.Errorf("got %+v", all[0].Targets)
 		}
 	})
@@ -320,7 +321,8 @@ func TestBaseline_ExcusesARetriedFirstReleaseOnlyForAFailureBeforeTheFirstAttemp
 						f.tills("s1", "a=applied")
 						f.apply()
 					}
-					if f.wantState(id, c.want, "s2"); c.want == passes {
+					f.wantState(id, c.want, "s2")
+					if c.want == passes {
 						f.must(f.act(id, command.RolloutRollBack, false))
 					}
 					f.tills("s2", "a="+c.between)

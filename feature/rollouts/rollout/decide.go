@@ -275,7 +275,8 @@ func (d *round) rollBack(r *record) ([]*step, error) {
 	if emptied.count > 0 {
 		reason += fmt.Sprintf("; there was no previous version at %s, whose programs may keep this one until the next rollout", &emptied)
 	}
-	if next.Inexact = inexact.count > 0; next.Inexact {
+	next.Inexact = inexact.count > 0
+	if next.Inexact {
 		reason += fmt.Sprintf("; check the keys at %s (%s)", &inexact, example)
 	}
 	d.memory[r.ID].settled = d.now.Add(settleTime)

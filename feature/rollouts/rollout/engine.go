@@ -203,7 +203,8 @@ func (e *Engine) withRound(fn func(*round) error) error {
 	defer d.view.Close()
 	d.memory = map[string]*progress{}
 	for _, r := range d.rollouts {
-		if d.memory[r.ID] = e.memory[r.ID]; d.memory[r.ID] == nil || d.recovery != e.recovery {
+		d.memory[r.ID] = e.memory[r.ID]
+		if d.memory[r.ID] == nil || d.recovery != e.recovery {
 			d.memory[r.ID] = &progress{heldUntil: d.now.Add(resendTime)}
 		}
 	}
@@ -339,7 +340,8 @@ func (e *Engine) note(st *step, err error) error {
 		delete(p.sites, st.site)
 	case st.site != "" && final.Has(err) && !errors.Is(err, errOutdated):
 		site := p.site(st.site)
-		if site.attempts++; site.attempts > maxConflicts || !errors.Is(err, command.ErrContended) {
+		site.attempts++
+		if site.attempts > maxConflicts || !errors.Is(err, command.ErrContended) {
 			site.problem, site.retry = err.Error(), time.Now().Add(min(time.Duration(site.attempts)*2*time.Second, maxRetryDelay))
 		}
 		return nil

@@ -24,7 +24,8 @@ func TestEngine_PassesWavesWithoutAnOfflineSiteAndThenIdles(t *testing.T) {
 
 		activity := func() (s string) { f.locked(func() { s = fmt.Sprint(f.index, f.surveys) }); return s }
 		before := activity()
-		if time.Sleep(time.Hour); activity() != before {
+		time.Sleep(time.Hour)
+		if activity() != before {
 			f.t.Errorf("the writes and surveys rose from %s to %s", before, activity())
 		}
 	})
@@ -253,7 +254,8 @@ func TestPlan_RenamingIsAHazardOnlyIfNoNameRemains(t *testing.T) {
 			s := spec("r", "1")
 			s.From = "other/"
 			p, _, err := f.engine.plan(f.t.Context(), Request{Spec: s})
-			if f.must(err); (len(p.Hazards) > 0) != hazard {
+			f.must(err)
+			if (len(p.Hazards) > 0) != hazard {
 				f.t.Errorf("%s has the hazards %q", release, p.Hazards)
 			}
 		})
@@ -264,7 +266,8 @@ func TestPlan_NamesTheOwnKeysAndEditsThatItDiscards(t *testing.T) {
 	withFleet(t, 2, func(f *fleet) {
 		want := func(discards string) {
 			p, _, err := f.engine.plan(f.t.Context(), Request{Spec: spec("r", "1")})
-			if f.must(err); p.Discards != discards {
+			f.must(err)
+			if p.Discards != discards {
 				f.t.Errorf("got %s, want %s", p.Discards, discards)
 			}
 		}
@@ -322,7 +325,8 @@ func TestEngine_ReportsLateFailuresAndKeepsAFailingVersionFromNewSites(t *testin
 		r := f.applied("shops/s1/")
 		r.State, r.FailedIndex = command.SiteFailed, r.Index
 		f.report("s1", r)
-		if f.apply(); f.engine.Metrics().FailedSites != 1 {
+		f.apply()
+		if f.engine.Metrics().FailedSites != 1 {
 			f.t.Errorf("after the failure: %+v", f.engine.Metrics())
 		}
 		f.label("s2", "main")
@@ -331,7 +335,8 @@ func TestEngine_ReportsLateFailuresAndKeepsAFailingVersionFromNewSites(t *testin
 		f.wantKeys("s1/a=1")
 		r.State = command.SiteApplied
 		f.report("s1", r)
-		if f.apply(); f.engine.Metrics() != (Metrics{}) {
+		f.apply()
+		if f.engine.Metrics() != (Metrics{}) {
 			f.t.Errorf("after the recovery: %+v", f.engine.Metrics())
 		}
 		f.wantKeys("s1/a=1 s2/a=1")

@@ -175,7 +175,8 @@ func (s *state) plan(q Request) (*plan, error) {
 		}
 	}
 	// A manual rollout still stops after each wave, because its script waits for that.
-	if p.Unchanged = !slices.ContainsFunc(sites, p.alters); p.Unchanged && !p.Manual {
+	p.Unchanged = !slices.ContainsFunc(sites, p.alters)
+	if p.Unchanged && !p.Manual {
 		p.Proven, p.Passed = true, 1
 	}
 	if fixed, err := s.findHotFixes(p, sites); err != nil {
@@ -259,7 +260,8 @@ func (s *state) planSite(p *plan, site string, want version) error {
 	}
 	if encoded, hash := have.encode(); !p.previous[hash] {
 		p.previous[hash] = true
-		if p.previousBytes += len(encoded); p.previousBytes > maxPreviousBytes {
+		p.previousBytes += len(encoded)
+		if p.previousBytes > maxPreviousBytes {
 			return obstaclef("the previous versions of the sites exceed the limit of %d MiB; select fewer sites", maxPreviousBytes>>20)
 		}
 	}

@@ -91,7 +91,8 @@ func (s *shop) advance() {
 		s.loaded, s.loadedAt = s.files, s.now
 	}
 	if !s.suffers(killsPull) {
-		if s.pull(); s.repeats {
+		s.pull()
+		if s.repeats {
 			s.renewedAt = s.now
 		}
 	}
@@ -101,7 +102,8 @@ func (s *shop) advance() {
 	if s.connected() {
 		s.seenAt = s.now
 	}
-	if s.lag += tick; s.broken || !s.connected() || s.keys == noKeys || s.keys.defect != none || s.upToDate() {
+	s.lag += tick
+	if s.broken || !s.connected() || s.keys == noKeys || s.keys.defect != none || s.upToDate() {
 		s.lag = 0
 	}
 }
@@ -121,7 +123,8 @@ func (s *shop) pull() {
 	case s.upToDate() && s.healthy() && s.failedProbes == 0 && s.now%time.Minute != 0:
 		s.renewedAt = s.now // To save CPU, the loop gets only one of these uneventful successes each minute.
 	case s.connected() && s.offerIndex != s.keysIndex, s.offer != nil && !s.upToDate() && s.now-s.offeredAt >= offerInterval:
-		if s.offeredAt = s.now; s.connected() {
+		s.offeredAt = s.now
+		if s.connected() {
 			s.offer, s.offerIndex = s.keys, s.keysIndex
 		}
 		if s.offer == noKeys {
@@ -173,7 +176,8 @@ func (s *shop) probe() {
 	if s.now < s.dueAt {
 		return
 	}
-	if s.failedProbes = s.failedProbes << 1 % (1 << 10); !s.healthy() {
+	s.failedProbes = s.failedProbes << 1 % (1 << 10)
+	if !s.healthy() {
 		s.failedProbes |= 1
 	}
 	if failed := bits.OnesCount(s.failedProbes) >= 3; failed || s.failedProbes&0b11 == 0 {
@@ -207,7 +211,8 @@ func (s *shop) put(state command.SiteState, index uint64, reason string) {
 		s.record("%s reports %s at index %d with the files of %s", s.name, state, index, s.files.id)
 	}
 	e.State, e.Index, e.Reason, e.Revision = state, index, reason, s.offerIndex
-	if s.renewedAt, s.repeats = s.now, state == command.SiteFailed; s.repeats && index >= e.FailedIndex {
+	s.renewedAt, s.repeats = s.now, state == command.SiteFailed
+	if s.repeats && index >= e.FailedIndex {
 		e.FailedIndex, e.Failure = index, reason
 	}
 }

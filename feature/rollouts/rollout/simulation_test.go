@@ -123,7 +123,8 @@ func (w *simulation) giveUp() {
 // completes reports whether a good release completes by itself within two hours.
 func (w *simulation) completes(s command.RolloutSpec, r *release) bool {
 	w.publish(s, r)
-	if w.run(2*time.Hour, w.over); w.latest.State == command.RolloutComplete {
+	w.run(2*time.Hour, w.over)
+	if w.latest.State == command.RolloutComplete {
 		return true
 	}
 	w.t.Logf("%s is %s: %s%s\n%s", r.id, w.latest.State, w.latest.Reason, w.engine.memory[r.id].waitsFor, w.history(w.canaries...))
@@ -144,7 +145,8 @@ func (w *simulation) wantStopped(s command.RolloutSpec, r *release) {
 	} else if r.defect < cutsOff && !w.latest.Halted {
 		w.t.Errorf("%+v has not halted: %s\n%s", *r, w.engine.memory[r.id].waitsFor, w.history(w.canaries...))
 	}
-	if w.giveUp(); r.defect >= cutsOff {
+	w.giveUp()
+	if r.defect >= cutsOff {
 		r.defect = none // Someone visits the silenced shops.
 	}
 }

@@ -104,7 +104,8 @@ func (w *simulation) changeLeader() {
 func (w *simulation) switchOff() {
 	s := w.workingShop()
 	w.record("%s is switched off", s.name)
-	if s.off, w.switchedOff = true, append(w.switchedOff, s); len(w.switchedOff) > offShops {
+	s.off, w.switchedOff = true, append(w.switchedOff, s)
+	if len(w.switchedOff) > offShops {
 		w.switchedOff[0].reboot()
 		w.switchedOff[0].off, w.switchedOff = false, w.switchedOff[1:]
 	}
@@ -113,7 +114,8 @@ func (w *simulation) switchOff() {
 func (w *simulation) breakProgram() {
 	s := w.workingShop()
 	w.record("%s breaks", s.name)
-	if s.broken, w.outOfOrder = true, append(w.outOfOrder, s); len(w.outOfOrder) > brokenShops {
+	s.broken, w.outOfOrder = true, append(w.outOfOrder, s)
+	if len(w.outOfOrder) > brokenShops {
 		w.record("%s is repaired", w.outOfOrder[0].name)
 		w.outOfOrder[0].broken, w.outOfOrder = false, w.outOfOrder[1:]
 	}
@@ -142,7 +144,8 @@ func (w *simulation) run(limit time.Duration, done func() bool) {
 		w.now += tick
 		w.disturb()
 		for _, s := range w.shops {
-			if s.advance(); s.lag == maxLag {
+			s.advance()
+			if s.lag == maxLag {
 				w.t.Errorf("%s does not converge on %s: %+v\n%s", s.name, s.keys.id, s.state, w.history(s))
 			}
 			if news := s.unsent && s.connected(); news || w.now-s.seenAt == contactTimeout {

@@ -56,7 +56,8 @@ func TestPlan_NamesAHotFixThatIsNotPinned(t *testing.T) {
 		f.wantBehind("all", "s1", command.SiteSilent)
 		f.put("release/", "a=2")
 		all, err := f.engine.Serve(f.t.Context(), Request{Action: Plan, Spec: spec("r", "2", "10%", "100%")})
-		if f.must(err); !strings.Contains(all[0].Reason, `"s1"`) || strings.Contains(all[0].Reason, `"s2"`) {
+		f.must(err)
+		if !strings.Contains(all[0].Reason, `"s1"`) || strings.Contains(all[0].Reason, `"s2"`) {
 			f.t.Errorf("the plan says %q", all[0].Reason)
 		}
 	})

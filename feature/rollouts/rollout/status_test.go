@@ -107,7 +107,8 @@ func TestPlan_WarnsOfATargetThatNoSiteUses(t *testing.T) {
 			s := spec("r", "1")
 			s.To = to
 			_, r, err := f.engine.plan(f.t.Context(), Request{Spec: s})
-			if f.must(err); strings.Contains(r.Reason, "mistyped") != want {
+			f.must(err)
+			if strings.Contains(r.Reason, "mistyped") != want {
 				f.t.Errorf("the plan for %s says %q", to, r.Reason)
 			}
 		}

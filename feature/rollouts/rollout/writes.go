@@ -243,7 +243,8 @@ type sample struct {
 
 func (s *sample) add(name string) {
 	const listed = 10
-	if s.count++; s.count <= listed {
+	s.count++
+	if s.count <= listed {
 		s.first = append(s.first, fmt.Sprintf("%.200q", name))
 	}
 }

@@ -54,7 +54,8 @@ func withRig(t *testing.T, test func(*testing.T, *rig)) {
 }
 
 func (r *rig) send(_ context.Context, m Message) (Response, error) {
-	if r.messages.Add(1); r.cut.Load() {
+	r.messages.Add(1)
+	if r.cut.Load() {
 		return Response{}, command.ErrNoLeader
 	}
 	return r.Receive(m, r.urgent.Load())
@@ -99,7 +100,8 @@ func TestOutbox_SilencesAndDropsTheReportOfAStoppedProgram(t *testing.T) {
 			}
 		}
 		time.Sleep(3 * retention)
-		if r.Sweep(); len(r.Sites()) > 0 {
+		r.Sweep()
+		if len(r.Sites()) > 0 {
 			t.Error("the report was not dropped")
 		}
 	})
@@ -114,7 +116,8 @@ func TestOutbox_DropsTheReportOfAProgramThatAnnouncedItsStop(t *testing.T) {
 			t.Errorf("after the stop: %+v", got)
 		}
 		time.Sleep(3 * retention)
-		if r.Sweep(); len(r.Sites()) > 0 {
+		r.Sweep()
+		if len(r.Sites()) > 0 {
 			t.Error("the report was not dropped")
 		}
 	})

@@ -219,7 +219,8 @@ func TestUnenforced_FollowsTheDraft(t *testing.T) {
 	} {
 		places, err := Unenforced([]byte("{" + tt[0] + "}"))
 		got := slices.Concat(slices.Collect(maps.Values(places))...)
-		if slices.Sort(got); err != nil || strings.Join(got, " ") != tt[1] {
+		slices.Sort(got)
+		if err != nil || strings.Join(got, " ") != tt[1] {
 			t.Errorf("%s: got %v, %v, want %s", tt[0], places, err, tt[1])
 		}
 	}

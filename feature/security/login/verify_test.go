@@ -99,7 +99,8 @@ func TestVerify_FollowsRotationAndSurvivesOutages(t *testing.T) {
 			logins.Go(func() { want("a withdrawn key", old, command.ErrForbidden) })
 		}
 		began := time.Now()
-		if logins.Wait(); issuer.Fetches.Load() != before+1 || time.Since(began) < fetchInterval {
+		logins.Wait()
+		if issuer.Fetches.Load() != before+1 || time.Since(began) < fetchInterval {
 			t.Errorf("bad logins caused %d fetches in %v", issuer.Fetches.Load()-before, time.Since(began))
 		}
 		issuer.Down.Store(true)

@@ -34,7 +34,8 @@ func datedKeeper(t *testing.T, role command.Role, auto bool, ca, leaf validity) 
 		t.Fatal(err)
 	}
 	k := New(Config{ID: "node", Site: "site", Role: role, Log: hclog.NewNullLogger()})
-	if k.current.Store(c); auto {
+	k.current.Store(c)
+	if auto {
 		s := &secretSource{cfg: &k.cfg}
 		s.authorities.Store(&all)
 		k.source = s
@@ -84,7 +85,8 @@ func TestCorrectClock_TakesTheTimeOfAValidVoterInEveryOrdering(t *testing.T) {
 					if voters.contains(time.Now()) && ca.contains(time.Now()) {
 						want = time.Now()
 					}
-					if k.correctClock(t.Context()); !k.Now().Equal(want) {
+					k.correctClock(t.Context())
+					if !k.Now().Equal(want) {
 						t.Errorf("own period %d, voter's %d, CA's %d: the time is %v, want %v", i%n, i/n%n, i/n/n, k.Now(), want)
 					}
 				}
@@ -99,7 +101,8 @@ func TestCorrectClock_ExpiresNoTokens(t *testing.T) {
 		k := datedKeeper(t, command.RoleEdge, false, ca, days(-401, -370))
 		k.cfg.Clock = homeclock.New(host)
 		k.connectTo(datedKeeper(t, command.RoleVoter, true, ca, days(-1, 30)), nil)
-		if k.correctClock(t.Context()); !k.Now().Equal(time.Now()) || !k.cfg.Clock.Latest().Equal(host.Wall()) {
+		k.correctClock(t.Context())
+		if !k.Now().Equal(time.Now()) || !k.cfg.Clock.Latest().Equal(host.Wall()) {
 			t.Errorf("peers are verified by %v, and tokens by %v", k.Now(), k.cfg.Clock.Latest())
 		}
 	})
@@ -118,7 +121,8 @@ func TestLoad_KeepsACertificateForHTTPSWhileAVoterIsAhead(t *testing.T) {
 				ID: own.Name.Node, ServesHTTPS: c.https, Clock: homeclock.New(offsetHost{offset: c.offset}),
 				Members: func() []string { asked = true; return nil },
 			}}
-			if _, _ = s.load(t.Context(), time.Now(), false); asked != c.want {
+			_, _ = s.load(t.Context(), time.Now(), false)
+			if asked != c.want {
 				t.Errorf("%+v: the node asks for a renewal: %v", c, asked)
 			}
 		}

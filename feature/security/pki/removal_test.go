@@ -43,7 +43,8 @@ func TestKeeper_ReportsOnlyADefiniteRemoval(t *testing.T) {
 			voter.cfg.HasRemoved = func(command.Credential, command.Enrollment) bool { return true }
 			k.connectTo(voter, rejectingAll{})
 			change(k, voter)
-			if err := k.refresh(t.Context(), false); (len(k.Removed()) > 0) != (name == "removed") {
+			err := k.refresh(t.Context(), false)
+			if (len(k.Removed()) > 0) != (name == "removed") {
 				t.Errorf("%s: %d removals were reported after %v", name, len(k.Removed()), err)
 			}
 		}

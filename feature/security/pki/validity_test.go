@@ -79,7 +79,8 @@ func TestKeeper_StartsWithWrongDatesOnlyIfTheNodeHasData(t *testing.T) {
 		// Valid files replace the invalid ones, but not the other way round.
 		for _, next := range []struct{ ca, leaf validity }{{good, good}, c} {
 			writeEdgeFiles(t, cfg, next.ca, next.leaf)
-			if _ = k.refresh(t.Context(), false); k.State().Invalid {
+			_ = k.refresh(t.Context(), false)
+			if k.State().Invalid {
 				t.Errorf("after the files were replaced: %+v", k.State())
 			}
 		}

@@ -118,10 +118,12 @@ func TestKeeper_StopsWaitingForReadmissionWhenHomeIsNoLongerAhead(t *testing.T) 
 			return []string{"n1:1"}
 		}
 		go w.restart(cfg).Run(w.Context())
-		if w.pass(time.Second); !waiting.Load() {
+		w.pass(time.Second)
+		if !waiting.Load() {
 			w.Fatal("the node is not waiting")
 		}
-		if w.pass(3 * time.Minute); waiting.Load() {
+		w.pass(3 * time.Minute)
+		if waiting.Load() {
 			w.Error("the node is still waiting")
 		}
 	})

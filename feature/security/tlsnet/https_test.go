@@ -32,7 +32,8 @@ func TestKeeper_ServesClientsWithTheCertificateOfItsFormerID(t *testing.T) {
 				w.Error("clients do not get the former certificate")
 			}
 			members[0] = "n1:1"
-			if w.must(k.Begin(w.Context())); k.ForClients().Leaf.Equal(former.Leaf) {
+			w.must(k.Begin(w.Context()))
+			if k.ForClients().Leaf.Equal(former.Leaf) {
 				w.Error("clients do not get the new certificate")
 			}
 		})
@@ -87,7 +88,8 @@ func TestKeeper_RenewsEarlyForHTTPS(t *testing.T) {
 			w.Errorf("the issuer reports %+v", s)
 		}
 		w.must(n1.Close())
-		if w.pass(2 * day); k.State().Problem != "" {
+		w.pass(2 * day)
+		if k.State().Problem != "" {
 			w.Errorf("a failed early renewal is reported: %s", k.State().Problem)
 		}
 	})
@@ -130,7 +132,8 @@ func TestKeeper_RenewsWhenItMeetsAVoter(t *testing.T) {
 			w.node("n3", "home", &pki.Config{Secret: secret})
 			_, _, err := w.connect(e1, n2, "n2:1")
 			w.must(err)
-			if w.pass(time.Minute); time.Until(e1.keeper.State().Expires) < c.lifetime-time.Hour {
+			w.pass(time.Minute)
+			if time.Until(e1.keeper.State().Expires) < c.lifetime-time.Hour {
 				w.Errorf("%s, but the certificate expires in %v", name, time.Until(e1.keeper.State().Expires))
 			}
 		})

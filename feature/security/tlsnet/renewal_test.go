@@ -164,7 +164,8 @@ func TestKeeper_RenewsWhenHostsOrRoleChange(t *testing.T) {
 		for _, host := range cfg.Hosts {
 			w.must(have.Certificate.Leaf.VerifyHostname(host))
 		}
-		if w.pass(time.Hour); moved.Current() != have {
+		w.pass(time.Hour)
+		if moved.Current() != have {
 			w.Error("it is renewed again")
 		}
 	})
@@ -190,7 +191,8 @@ func TestKeeper_StartsWhileCutOffAndRenewsLater(t *testing.T) {
 			w.Errorf("the start took %v", took)
 		}
 		go e1.Run(w.Context())
-		if w.pass(away + 2*time.Minute); !e1.State().Expires.After(first) {
+		w.pass(away + 2*time.Minute)
+		if !e1.State().Expires.After(first) {
 			w.Errorf("not renewed: %+v", e1.State())
 		}
 	})

@@ -158,7 +158,8 @@ func (l *Ledger) read(ctx context.Context, fn func()) error {
 
 	l.mu.Lock()
 	for _, o := range l.count.changed {
-		if l.teams[o] = l.count.teamOf(o); l.teams[o] == o {
+		l.teams[o] = l.count.teamOf(o)
+		if l.teams[o] == o {
 			delete(l.teams, o)
 		}
 	}
@@ -233,7 +234,8 @@ func (l *Ledger) Settle(c *Claim) {
 	l.claimed.owners[accounting.ResourceWrites].Add(c.Owner, -queued)
 	l.claimed.teams[accounting.ResourceWrites].Add(c.Team, -queued)
 	l.settled.add(c, 1)
-	if l.unread += queued; uint64(l.unread) > l.cfg.History.Bytes/windowParts || time.Since(l.refreshed) > refreshEvery {
+	l.unread += queued
+	if uint64(l.unread) > l.cfg.History.Bytes/windowParts || time.Since(l.refreshed) > refreshEvery {
 		wake.TrySend(l.wanted, struct{}{})
 	}
 }

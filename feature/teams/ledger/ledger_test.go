@@ -34,7 +34,8 @@ func (s *fakeState) Charges(after, stored uint64, fn func(accounting.Charge)) (u
 		return after, command.ErrCompacted
 	}
 	for i, c := range s.charges {
-		if c.Revision = uint64(i + 1); c.Revision > max(after, s.oldest) && (c.Resource == accounting.ResourceHistory || c.Revision > stored) {
+		c.Revision = uint64(i + 1)
+		if c.Revision > max(after, s.oldest) && (c.Resource == accounting.ResourceHistory || c.Revision > stored) {
 			fn(c)
 		}
 	}
@@ -88,7 +89,8 @@ func TestLedger_IsStaleUntilARefreshHasFinished(t *testing.T) {
 		l := newTestLedger()
 		var during time.Duration
 		l.cfg.Now = func() command.Stamp { during = l.Age(); return 0 }
-		if l.want(t, &Claim{}, true); during < time.Hour || l.Age() != 0 {
+		l.want(t, &Claim{}, true)
+		if during < time.Hour || l.Age() != 0 {
 			t.Errorf("the age is %v during the first refresh, and %v after it", during, l.Age())
 		}
 	})

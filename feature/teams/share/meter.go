@@ -127,7 +127,8 @@ func (m *Meter) Sample(now time.Time) {
 	m.sampled = [2]time.Time{now, m.sampled[0]}
 	for owner, a := range m.accounts {
 		a.intervals = [2]counts{{}, a.intervals[0]}
-		if a.idle++; a.idle <= accountLife {
+		a.idle++
+		if a.idle <= accountLife {
 			continue
 		}
 		team := owner.Team(a.info.Root) // one account must remain to name a team that holds anything

@@ -30,7 +30,8 @@ func TestPriority_PausesOnlyWorkThatKeepsOthersWaiting(t *testing.T) {
 				time.Sleep(took)
 			}
 			write(tc.usual)
-			if end := p.BeginLargeWork(heavy); tc.waitsForClient {
+			end := p.BeginLargeWork(heavy)
+			if tc.waitsForClient {
 				end()
 			}
 			for range 20 {

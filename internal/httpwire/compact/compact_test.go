@@ -114,7 +114,8 @@ func TestReadRecords_UsesTheExpectedCountOnlyForCapacity(t *testing.T) {
 	var list []byte
 	want := make([]command.Record, 1000)
 	for i := range want {
-		if want[i] = (command.Record{Key: strconv.Itoa(i), Value: make([]byte, 2000)}); i == 500 {
+		want[i] = (command.Record{Key: strconv.Itoa(i), Value: make([]byte, 2000)})
+		if i == 500 {
 			want[i].Value = make([]byte, 3*partSize)
 		}
 		list = AppendRecord(list, &want[i])

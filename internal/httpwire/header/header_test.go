@@ -22,7 +22,8 @@ func TestList_StaysConsistentWithItsMap(t *testing.T) {
 		m.Del("A")
 		m.Add("B", "3")
 		want(Field{"B", "2"}, Field{"B", "3"})
-		if l.Set("B", "4"); m.Get("B") != "4" || l.Map().Get("A") != "" {
+		l.Set("B", "4")
+		if m.Get("B") != "4" || l.Map().Get("A") != "" {
 			t.Errorf("the map is %v", m)
 		}
 		m.Set("C", "left over")

@@ -87,7 +87,8 @@ func TestResponse_DoesNotBufferALongBody(t *testing.T) {
 		}
 		p := connect(t, func(w *Response, r *http.Request) bool {
 			_, _ = w.Write(want[:5])
-			if _, _ = w.Write(want[5:]); len(w.body) > maxAnswer {
+			_, _ = w.Write(want[5:])
+			if len(w.body) > maxAnswer {
 				t.Errorf("%s: the server holds %d bytes", r.Method, len(w.body))
 			}
 			return true
@@ -186,7 +187,8 @@ func TestServer_LimitsTheBytesInFlight(t *testing.T) {
 			}
 		}
 		synctest.Wait()
-		if put(); <-results != nil {
+		put()
+		if <-results != nil {
 			t.Error("a request was declined after the others had ended")
 		}
 	})

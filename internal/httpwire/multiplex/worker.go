@@ -149,7 +149,8 @@ func (w *worker) next() (t task, ok bool) {
 		s.bytes -= w.size
 	}
 	w.batch = nil
-	if w.busy = s.taken < len(s.queue); !w.busy {
+	w.busy = s.taken < len(s.queue)
+	if !w.busy {
 		if s.ended {
 			close(w.wake)
 		} else {

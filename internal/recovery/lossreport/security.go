@@ -45,7 +45,8 @@ func readWitnessedRecords(v command.SettingsReader, common uint64) (all []comman
 		}
 		return true
 	})
-	if next.Incomplete = err != nil; !next.Incomplete {
+	next.Incomplete = err != nil
+	if !next.Incomplete {
 		next.Through = "~" // follows all command.WitnessedSettings
 	}
 	return append(all, next), err

@@ -50,7 +50,8 @@ func (w *World) StartHomeForRecovery(trusted string) *Host {
 	withTLS := w.Configure
 	w.Configure = func(cfg *agent.Config) {
 		withTLS(cfg)
-		if cfg.LogStore = raftlog.Bolt; cfg.Site == trusted {
+		cfg.LogStore = raftlog.Bolt
+		if cfg.Site == trusted {
 			cfg.TLS.Secret, cfg.TLS.JoinToken = ClusterSecret, ""
 		}
 	}

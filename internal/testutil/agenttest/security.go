@@ -86,7 +86,8 @@ func (w *World) AwaitConnected(hosts ...*Host) {
 func (w *World) AwaitExitAsRemoved(hosts ...*Host) {
 	w.Helper()
 	for _, h := range hosts {
-		if w.Within(time.Minute, h.Name+" exits", h.HasExited); !errors.Is(h.Err, command.ErrRemoved) || edgedb.Exists(h.Config.DataDir) {
+		w.Within(time.Minute, h.Name+" exits", h.HasExited)
+		if !errors.Is(h.Err, command.ErrRemoved) || edgedb.Exists(h.Config.DataDir) {
 			w.Errorf("%s has exited with %v; it has a replica: %v", h, h.Err, edgedb.Exists(h.Config.DataDir))
 		}
 		Stop(h)
@@ -140,7 +141,8 @@ func (w *World) JoinToken(role command.Role, site string) string {
 func (w *World) StartHomeWithACLs() *Host {
 	before := w.Configure
 	w.Configure = func(cfg *agent.Config) {
-		if cfg.ACL.Enabled = true; before != nil {
+		cfg.ACL.Enabled = true
+		if before != nil {
 			before(cfg)
 		}
 	}

@@ -78,10 +78,12 @@ func (c *conn) release() (delay time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	delete(c.p.h.ends, c)
-	if n.ends[c.in]--; n.ends[c.in] == 0 {
+	n.ends[c.in]--
+	if n.ends[c.in] == 0 {
 		delete(n.ends, c.in)
 	}
-	if n.ends[c.out]--; n.ends[c.out] == 0 {
+	n.ends[c.out]--
+	if n.ends[c.out] == 0 {
 		delete(n.ends, c.out)
 	}
 	return n.delay(c.p.h, c.out.to, 64)
@@ -264,7 +266,8 @@ func (p *pipe) tryRead(b []byte) (n int, next time.Time, err error) {
 			s := &p.queue[0]
 			m := copy(b[n:], s.data)
 			n += m
-			if s.data = s.data[m:]; len(s.data) == 0 {
+			s.data = s.data[m:]
+			if len(s.data) == 0 {
 				p.queue = p.queue[1:]
 			}
 		}

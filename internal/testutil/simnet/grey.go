@@ -141,7 +141,8 @@ func (n *Network) schedule(p *pipe) {
 	if t == nil || slices.Contains(t.turns, p) {
 		return
 	}
-	if t.turns = append(t.turns, p); len(t.turns) == 1 {
+	t.turns = append(t.turns, p)
+	if len(t.turns) == 1 {
 		n.transmit(t)
 	}
 }
@@ -190,7 +191,8 @@ func (p *pipe) sendPacket(size int, delay time.Duration) {
 		n := min(size, len(p.held[0]))
 		p.sendLocked(p.held[0][:n], p.heldSince.Add(delay))
 		size -= n
-		if p.held[0] = p.held[0][n:]; len(p.held[0]) == 0 {
+		p.held[0] = p.held[0][n:]
+		if len(p.held[0]) == 0 {
 			p.held = p.held[1:]
 		}
 	}

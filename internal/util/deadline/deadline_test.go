@@ -64,7 +64,8 @@ func TestWait_StartsNoTimerIfQuick(t *testing.T) {
 			if !ctx.(*lazy).dormant() {
 				t.Fatal("it has a timer")
 			}
-			if release(); ctx.Err() != context.Canceled {
+			release()
+			if ctx.Err() != context.Canceled {
 				t.Fatalf("released: %v", ctx.Err())
 			}
 		}

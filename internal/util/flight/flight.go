@@ -89,7 +89,8 @@ func (fs *Keyed[T]) Do(ctx context.Context, key string, fn func() (T, error)) (T
 	defer func() {
 		fs.mu.Lock()
 		defer fs.mu.Unlock()
-		if f.callers--; f.callers == 0 {
+		f.callers--
+		if f.callers == 0 {
 			delete(fs.byKey, key)
 		}
 	}()

@@ -25,7 +25,8 @@ func TestResolver_UsesPreviousResultOnlyWhileSlow(t *testing.T) {
 			{0, time.Second, time.Hour, "", ""},
 		} {
 			r.ask = func(string) ([]net.IPAddr, error) {
-				if time.Sleep(step.delay); step.actual == "" {
+				time.Sleep(step.delay)
+				if step.actual == "" {
 					return nil, &net.DNSError{IsNotFound: true}
 				}
 				return []net.IPAddr{{IP: net.ParseIP(step.actual)}}, nil

@@ -52,7 +52,8 @@ func TestDeadAddresses_DoNotDelayALiveOne(t *testing.T) {
 		"InTurn": func(ctx context.Context, h *hosts, addresses []string) string {
 			for a := range InTurn(ctx, addresses, Preference, h.dial, closeConn) {
 				if a.Err == nil {
-					if closeConn(a.Result); !strings.HasSuffix(a.Address, "-busy") {
+					closeConn(a.Result)
+					if !strings.HasSuffix(a.Address, "-busy") {
 						return a.Address
 					}
 				}
@@ -72,7 +73,8 @@ func TestDeadAddresses_DoNotDelayALiveOne(t *testing.T) {
 				if tried[i] {
 					return "twice: " + addresses[i]
 				}
-				if tried[i] = true; err == nil && !strings.HasSuffix(addresses[i], "-busy") {
+				tried[i] = true
+				if err == nil && !strings.HasSuffix(addresses[i], "-busy") {
 					return addresses[i]
 				}
 			}
@@ -100,7 +102,8 @@ func TestDeadAddresses_DoNotDelayALiveOne(t *testing.T) {
 				began := time.Now()
 				got := reach(t.Context(), &h, tc.addresses)
 				took := time.Since(began)
-				if synctest.Wait(); got != tc.want || took > tc.within || h.open.Load() != 0 || (tc.dials > 0 && h.dials.Load() != tc.dials) {
+				synctest.Wait()
+				if got != tc.want || took > tc.within || h.open.Load() != 0 || (tc.dials > 0 && h.dials.Load() != tc.dials) {
 					t.Errorf("%s, %.60v: reached %q after %v and %d dials, and left %d connections", name, tc.addresses, got, took, h.dials.Load(), h.open.Load())
 				}
 			})

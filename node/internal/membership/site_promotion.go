@@ -100,7 +100,8 @@ func (pm *Promotion) PromoteSite(ctx context.Context, site, confirm string, forc
 	if err != nil || confirm == "" {
 		return plan, err
 	}
-	if request.PauseLocks = confirm == plan.Confirm+command.ConfirmPauseLocks; request.PauseLocks {
+	request.PauseLocks = confirm == plan.Confirm+command.ConfirmPauseLocks
+	if request.PauseLocks {
 		_, members, err := pm.cluster.ClusterTable()
 		if err == nil {
 			err = checkPausesLocks(plan.Seed, members)

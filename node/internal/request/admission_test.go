@@ -21,7 +21,8 @@ func (s *countingStep) Admit(_ context.Context, w groupcommit.Write) (groupcommi
 	if s.refusal != nil {
 		return w, nil, Refuse(s.refusal)
 	}
-	if s.admitted++; s.admitted == 1 && s.first != nil {
+	s.admitted++
+	if s.admitted == 1 && s.first != nil {
 		s.first()
 	}
 	return w, s, nil

@@ -76,7 +76,8 @@ func TestSendToLeader_LearnsThatAQueuedWriteWasDropped(t *testing.T) {
 				t.Errorf("%s: got %v, want ErrBusy", name, err)
 			}
 			close(quorum)
-			if synctest.Wait(); entries != 1 {
+			synctest.Wait()
+			if entries != 1 {
 				t.Errorf("%s: the dropped write was committed", name)
 			}
 		})

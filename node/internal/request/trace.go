@@ -190,7 +190,8 @@ func (wt *WriteTracer) beginNotice(member string) bool {
 func (wt *WriteTracer) endNotice(member string) {
 	wt.mu.Lock()
 	defer wt.mu.Unlock()
-	if wt.notices[member]--; wt.notices[member] == 0 {
+	wt.notices[member]--
+	if wt.notices[member] == 0 {
 		delete(wt.notices, member)
 	}
 }

@@ -51,7 +51,8 @@ func (rb *Detector) listLostRecords(w command.Witness, list command.LostSecurity
 	}
 	rb.Log.Error("security changes may be among the lost writes",
 		"records", names, "witness", w.Name, "trusted", w.Trusted, "remedy", command.LostSecurityRemedy)
-	if list.Records = append(list.Records, lost...); len(list.Records) > lossreport.RecordsPerReport {
+	list.Records = append(list.Records, lost...)
+	if len(list.Records) > lossreport.RecordsPerReport {
 		list.Records, list.Truncated = list.Records[:lossreport.RecordsPerReport], true
 	}
 	return rb.gate.SubmitOwn(&command.SettingsChange{Changes: []command.SettingChange{{Name: command.SettingLostSecurity, Value: bytesutil.MustJSON(list)}}})

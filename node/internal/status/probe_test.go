@@ -27,7 +27,8 @@ type olderLeader struct {
 func (l *olderLeader) LeaderWithID() (raft.ServerAddress, raft.ServerID) { return "n1", "n1" }
 
 func (l *olderLeader) RemoteIndex(_ context.Context, method uint8, _ []byte) (request.ReadIndex, []byte, error) {
-	if l.called = append(l.called, method); method != peerproto.MethodProbe {
+	l.called = append(l.called, method)
+	if method != peerproto.MethodProbe {
 		return request.ReadIndex{}, nil, command.DecodeError(command.EncodeError(errors.New("unsupported method")))
 	}
 	return request.ReadIndex{Index: 7}, nil, nil

@@ -72,7 +72,8 @@ func (re *Reporter) describe(r *command.Replica, first, seen uint64) {
 	r.TransferredEntries, r.TransferredBytes = v.link.EntriesSent, v.link.BytesSent
 	r.Applied, r.HistoryFrom, r.AppliedIndex, r.Lag = v.report.Revision, v.report.HistoryFrom, v.applied, v.lag
 	v.report.Disk = "" // only Sites reports the state of the disk
-	if r.Status = v.state(); r.Status == "unknown" {
+	r.Status = v.state()
+	if r.Status == "unknown" {
 		r.Status = "unreachable"
 	}
 	progress := 0.0

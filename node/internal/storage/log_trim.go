@@ -78,7 +78,8 @@ func (lk *LogKeeper) trimLog(t *logTrimmer, d nodestatus.Disk) error {
 	if err != nil || last == 0 {
 		return err
 	}
-	if t.recent = append(t.recent, last); len(t.recent) > int(fullLogAge/trimPeriod)+1 {
+	t.recent = append(t.recent, last)
+	if len(t.recent) > int(fullLogAge/trimPeriod)+1 {
 		t.recent = t.recent[1:]
 	}
 	full, limit := d.State == command.DiskFull, lk.logByteLimit(last)

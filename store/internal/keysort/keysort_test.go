@@ -24,7 +24,8 @@ func TestSorter_MergesSpilledRunsOfBothKindsOfPointer(t *testing.T) {
 		got = append(got, string(Key(pointer)))
 		return nil
 	})
-	if slices.Sort(want); err != nil || !slices.Equal(got, want) || len(s.spilled) < 2 {
+	slices.Sort(want)
+	if err != nil || !slices.Equal(got, want) || len(s.spilled) < 2 {
 		t.Errorf("%d of %d keys from %d files, %v", len(got), len(want), len(s.spilled), err)
 	}
 }

@@ -35,7 +35,8 @@ func (r *ReadAhead) Note(record []byte) {
 		r.block, r.bytes = block, 0
 	}
 	if r.bytes < readAheadThreshold {
-		if r.bytes += min(len(record), readAheadThreshold/2); r.bytes >= readAheadThreshold { // a single record never triggers a prefetch
+		r.bytes += min(len(record), readAheadThreshold/2)
+		if r.bytes >= readAheadThreshold { // a single record never triggers a prefetch
 			willNeed(r.block, 2*readAheadBlock)
 		}
 	}
@@ -45,7 +46,8 @@ func (r *ReadAhead) Note(record []byte) {
 // prefetches the remaining leaves of the current branch, once for each branch.
 func (c *pageCursor) readAhead() {
 	branch := &c.Levels[len(c.Levels)-2]
-	if c.leaves++; c.leaves == longScanLeaves || (c.leaves > longScanLeaves && branch.At == 0) {
+	c.leaves++
+	if c.leaves == longScanLeaves || (c.leaves > longScanLeaves && branch.At == 0) {
 		c.view.prefetch(appendChildren(nil, branch, branch.At+1, branch.Count))
 	}
 }

@@ -159,7 +159,8 @@ func (t *WriteTable) verifyPath(key []byte, beside bool) error {
 	if beside {
 		err = cmp.Or(t.view.verifySiblings(t.path.Levels), err)
 	}
-	if t.verified, t.siblings = err == nil, beside; t.verified {
+	t.verified, t.siblings = err == nil, beside
+	if t.verified {
 		t.from, t.to = boltfile.Bounds(t.path.Levels)
 	}
 	return err

@@ -99,7 +99,8 @@ func (p *pipe) Read(b []byte) (int, error) {
 		if p.chunk != nil {
 			p.spare <- p.chunk[:0]
 		}
-		if p.chunk = <-p.full; p.chunk == nil {
+		p.chunk = <-p.full
+		if p.chunk == nil {
 			return 0, p.err
 		}
 		p.unread = p.chunk

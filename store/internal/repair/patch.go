@@ -48,7 +48,8 @@ func Receive(in *transfer.Reader, req *transfer.RepairRequest) (*Patch, error) {
 func (t *Patch) Buffer() []byte { return nil }
 
 func (t *Patch) grow(page []byte) error {
-	if t.size += len(page); t.size > 2*MaxBytes {
+	t.size += len(page)
+	if t.size > 2*MaxBytes {
 		return command.ErrCorrupt.With("state transfer: the repair exceeds %d bytes", 2*MaxBytes)
 	}
 	return nil

@@ -85,7 +85,8 @@ func DecodePointer(key, b []byte) (p Pointer, err error) {
 	}
 	f := bytesutil.Fields{Left: b[:n]}
 	p.At = Position{Rev: f.Uvarint(), K: uint32(f.Uvarint())}
-	if p.Deleted = len(f.Left) == 0; !p.Deleted {
+	p.Deleted = len(f.Left) == 0
+	if !p.Deleted {
 		p.Created = p.At.Rev - f.Uvarint()
 		p.Flags = f.Uvarint()
 		size := f.Uvarint()

@@ -250,7 +250,8 @@ func (b *Builder) put(stage transfer.Stage, page []byte) error {
 		b.piece.stage = stage
 	}
 	b.piece.pages = append(b.piece.pages, page)
-	if b.piece.bytes += len(page); b.piece.bytes >= pieceBytes {
+	b.piece.bytes += len(page)
+	if b.piece.bytes >= pieceBytes {
 		b.emit()
 	}
 	return b.failed.Err()
@@ -368,7 +369,8 @@ func NewestOf(changes []*schema.Change) func(*schema.Change) bool {
 // writeBack counts the bytes written, and starts writing them to disk in the background after every
 // writeBackUnit bytes. At most two such writebacks are in flight.
 func (b *Builder) writeBack(bytes int) error {
-	if b.unpushed += bytes; b.unpushed < b.Unit {
+	b.unpushed += bytes
+	if b.unpushed < b.Unit {
 		return nil
 	}
 	b.unpushed = 0

@@ -60,7 +60,8 @@ func (c *readerCounts) add(tx uint64, n int) {
 	if c.open == nil {
 		c.open = map[uint64]int{}
 	}
-	if c.open[tx] += n; c.open[tx] == 0 {
+	c.open[tx] += n
+	if c.open[tx] == 0 {
 		delete(c.open, tx)
 	}
 }
@@ -175,7 +176,8 @@ func (f *File) joinOrBegin() (*readTx, error) {
 			r.release()
 			return f.checkTxID(id)
 		}
-		if r.pages = f.Sums.View(r.tx); f.Rewound && !r.pages.Rewind() {
+		r.pages = f.Sums.View(r.tx)
+		if f.Rewound && !r.pages.Rewind() {
 			r.release()
 			return command.ErrCorrupt.With("the state file has no earlier header")
 		}
@@ -238,7 +240,8 @@ func (t *Tx) checkHead(m schema.Meta) error {
 // Root returns the root page of a table.
 func (t *Tx) Root(table []byte) (root uint64, err error) {
 	if t.tables == nil {
-		if t.tables = t.File.tables.Load(); t.tables == nil || t.tables.tx != t.shared.pages.TxID {
+		t.tables = t.File.tables.Load()
+		if t.tables == nil || t.tables.tx != t.shared.pages.TxID {
 			if t.tables, err = findTables(&t.shared.pages); err != nil {
 				t.tables = nil
 				return 0, err

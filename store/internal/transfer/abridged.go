@@ -141,7 +141,8 @@ func (r *HeldRecords) get(at schema.Position) []byte {
 				return nil
 			})
 		}
-		if r.ended = err != nil; r.ended {
+		r.ended = err != nil
+		if r.ended {
 			return nil
 		}
 	}

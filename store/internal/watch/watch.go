@@ -60,7 +60,8 @@ func (w *Table) leave(t command.Target, at *watched) {
 		return // already woken and removed
 	}
 	w.waiting.Add(-1)
-	if at.waiting--; at.waiting == 0 {
+	at.waiting--
+	if at.waiting == 0 {
 		w.remove(t)
 	}
 }
@@ -78,7 +79,8 @@ func (w *Table) countLength(t command.Target, by int) {
 	if !ok {
 		w.lengths = slices.Insert(w.lengths, i, prefixLength{length: len(t.Key)})
 	}
-	if w.lengths[i].targets += by; w.lengths[i].targets == 0 {
+	w.lengths[i].targets += by
+	if w.lengths[i].targets == 0 {
 		w.lengths = slices.Delete(w.lengths, i, i+1)
 	}
 }

@@ -73,7 +73,8 @@ func TestLogin_RenewWaitsForTheLeaderAtItsStart(t *testing.T) {
 	dir := clitest.DirWith(t, map[string]string{"jwt": "jwt", "token": "earlier"})
 	sink := filepath.Join(dir, "token")
 	p := clitest.StartProcess(t, "login", "--http-addr", node.URL, "--method=m", "--bearer-token-file", filepath.Join(dir, "jwt"), "--token-sink-file", sink, "--renew")
-	if p.Await("will try again"); !clitest.FileEquals(sink, []byte("earlier")) {
+	p.Await("will try again")
+	if !clitest.FileEquals(sink, []byte("earlier")) {
 		t.Error("the earlier token is gone")
 	}
 }

@@ -245,7 +245,8 @@ func TestRestorePlan_NamesRevokedTokensOnlyToAdministrators(t *testing.T) {
 		}
 		file := clitest.ContentsOf("s.snap")
 		plan, _, err := c.Undo(t.Context(), "", client.UndoOptions{Archive: io.NewSectionReader(bytes.NewReader(file), 0, int64(len(file))), DryRun: true})
-		if c.Close(); len(plan.Regained) != want {
+		c.Close()
+		if len(plan.Regained) != want {
 			t.Errorf("got %q with error %v, want %d entries", plan.Regained, err, want)
 		}
 	}

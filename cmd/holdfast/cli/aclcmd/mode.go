@@ -48,7 +48,8 @@ without --acl before you relax the mode.`,
 			}
 			return conn.Line(cmd, result, "%s", result.Mode)
 		}
-		if result.Mode = command.ACLMode(args[0]); !result.Mode.Valid() {
+		result.Mode = command.ACLMode(args[0])
+		if !result.Mode.Valid() {
 			return problem.New("use off, allow or deny", "%.40q is not an ACL mode", args[0])
 		}
 		if err := setACLMode(cmd, c, result.Mode); err != nil {

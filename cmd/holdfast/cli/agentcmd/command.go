@@ -173,7 +173,8 @@ override variables, and variables override the file.`,
 				return err
 			}
 			ctx := cmd.Context()
-			if cfg.ConfigFile = f.config; cfg.ConfigFile == "" {
+			cfg.ConfigFile = f.config
+			if cfg.ConfigFile == "" {
 				cfg.ConfigFile = os.Getenv(cliutil.EnvName("config"))
 			}
 			cfg.MarkerDirs = markerDirs(cfg.ConfigFile)

@@ -12,7 +12,8 @@ func TestCheckHost_StopsOnlyANewNodeOnAnotherHost(t *testing.T) {
 	if err := c.checkHost(); err != nil {
 		t.Errorf("on its own host: %v", err)
 	}
-	if c.requiredHost = "192.0.2.1"; c.checkHost() == nil {
+	c.requiredHost = "192.0.2.1"
+	if c.checkHost() == nil {
 		t.Error("a new node may start on another host")
 	}
 	if err := os.WriteFile(filepath.Join(c.DataDir, "identity.json"), nil, 0o600); err != nil {

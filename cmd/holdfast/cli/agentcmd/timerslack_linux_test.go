@@ -111,7 +111,8 @@ func TestWithTimerSlack_KeepsParentDeathSignal(t *testing.T) {
 	time.AfterFunc(20*time.Second, func() { _ = cmd.Process.Kill() }) // otherwise the test would hang
 	began := time.Now()
 	_, _ = io.Copy(io.Discard, r)
-	if _ = cmd.Wait(); time.Since(began) > 19*time.Second {
+	_ = cmd.Wait()
+	if time.Since(began) > 19*time.Second {
 		t.Error("it went on without its parent")
 	}
 }

@@ -42,7 +42,8 @@ func (c *journalCoverage) readSource(ctx context.Context, r *journal.Reader, p j
 	if p.Span.Composed() {
 		c.Mirrored = append(c.Mirrored, base.Mirrored...)
 	}
-	if c.ACLMode = c.ACLMode.AtLeast(base.ACLMode); !c.ACLMode.Enforces() {
+	c.ACLMode = c.ACLMode.AtLeast(base.ACLMode)
+	if !c.ACLMode.Enforces() {
 		c.ACLMode = ""
 	}
 	if !base.Covers(c.Prefix) {

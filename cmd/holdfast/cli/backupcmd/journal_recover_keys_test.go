@@ -22,7 +22,8 @@ func TestJournalRecover_ObjectsAtANodeThatCannotReportDeletesAndRenewals(t *test
 				fmt.Fprint(w, `{"HasSchemas":false}`)
 				return true
 			}
-			if w.Header().Set("X-Consul-Index", "9"); reports {
+			w.Header().Set("X-Consul-Index", "9")
+			if reports {
 				w.Header().Set("X-Holdfast-Touched", "0")
 			}
 			w.WriteHeader(http.StatusNotFound)

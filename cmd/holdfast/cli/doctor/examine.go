@@ -244,7 +244,8 @@ func (n *Node) fetch(ctx context.Context, dial Dial, withholds Withholds, timeou
 		}
 	}
 	n.list, _, err = c.Conditions(next())
-	if n.older = cliutil.IsUnknownRoute(err); n.older {
+	n.older = cliutil.IsUnknownRoute(err)
+	if n.older {
 		return nil
 	}
 	return err

@@ -106,7 +106,8 @@ func (s twoSites) start(t *testing.T) *atomic.Bool {
 			t.Fatal(err)
 		}
 		address := server.Listener.Addr().String()
-		if server.TLS = (&tls.Config{Certificates: []tls.Certificate{{Certificate: chain, PrivateKey: key}}}); !s.plain {
+		server.TLS = (&tls.Config{Certificates: []tls.Certificate{{Certificate: chain, PrivateKey: key}}})
+		if !s.plain {
 			address = "https://" + address
 		}
 		if home || !s.unlisted {
@@ -133,7 +134,8 @@ func (s twoSites) start(t *testing.T) *atomic.Bool {
 		}
 	}
 	t.Setenv("HOLDFAST_HTTP_ADDR", strings.Join(addresses, ","))
-	if ca := filepath.Join(t.TempDir(), "ca.pem"); !s.plain {
+	ca := filepath.Join(t.TempDir(), "ca.pem")
+	if !s.plain {
 		_ = os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: authorities.Roots()[0].Raw}), 0o600)
 		t.Setenv("HOLDFAST_CA_FILE", ca)
 	}
@@ -204,7 +206,8 @@ func TestCommands_KeepTheManagementTokenAtHomeWhileAVoterResponds(t *testing.T) 
 	} {
 		t.Run(name, func(t *testing.T) {
 			leaked := c.start(t)
-			if r := clitest.Run(t, "", append(strings.Fields(c.line), "--token", c.token)...); leaked.Load() != c.sent {
+			r := clitest.Run(t, "", append(strings.Fields(c.line), "--token", c.token)...)
+			if leaked.Load() != c.sent {
 				t.Errorf("the learner has received the token: %v; %+v", leaked.Load(), r)
 			}
 		})

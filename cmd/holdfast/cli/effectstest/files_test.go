@@ -53,7 +53,8 @@ func TestOutput_KeepsPublicFilesAndFilesOfABackup(t *testing.T) {
 		if err := os.Chmod("public", 0o644); err != nil {
 			t.Fatal(err)
 		}
-		if clitest.WantLine(t, line+"public", 1, "all users"); !clitest.FileEquals("public", []byte("old")) {
+		clitest.WantLine(t, line+"public", 1, "all users")
+		if !clitest.FileEquals("public", []byte("old")) {
 			t.Error(line, "has replaced the public file")
 		}
 	}
@@ -119,7 +120,8 @@ func TestOutput_ReplacesAScratchFileUnlessStrict(t *testing.T) {
 	for _, text := range []string{"\x1f\x8b", clitest.Succeed(t, "snapshot", "save", "-").Out} {
 		t.Setenv(cliutil.StrictVariable, "1")
 		clitest.EditFile(t, "f", text)
-		if clitest.WantLine(t, line, 1, "another file"); !clitest.FileEquals("f", []byte(text)) {
+		clitest.WantLine(t, line, 1, "another file")
+		if !clitest.FileEquals("f", []byte(text)) {
 			t.Error("the file is lost")
 		}
 		clitest.WantNoWarning(t, line+" --force")

@@ -79,7 +79,8 @@ func TestDebounce_WaitsForSilenceButNotForever(t *testing.T) {
 			for i := range changes {
 				defer time.AfterFunc(time.Duration(i+1)*700*time.Millisecond, func() { changed <- struct{}{} }).Stop()
 			}
-			if debounce(t.Context(), changed, time.Second); time.Since(began) != want {
+			debounce(t.Context(), changed, time.Second)
+			if time.Since(began) != want {
 				t.Errorf("%d changes took %v, want %v", changes, time.Since(began), want)
 			}
 		})
@@ -190,7 +191,8 @@ func TestExec_KeepsRunningWhileAllKeysAreMissing(t *testing.T) {
 	clitest.SucceedLines(t, "kv delete --recurse --yes app/")
 	p.Await("a change is not applied")
 	clitest.SucceedLines(t, "kv put app/b 2")
-	if p.Await("started ,2."); strings.Contains(p.Printed(), "started ,.") {
+	p.Await("started ,2.")
+	if strings.Contains(p.Printed(), "started ,.") {
 		t.Error("the command was restarted without keys")
 	}
 }

@@ -57,7 +57,8 @@ func (n *installer) checkStaged(ctx context.Context) error {
 
 func (n *installer) Write() fileEvent {
 	e := fileEvent{Kind: loop.Written, Changes: len(n.plan.names) > 0, Revertible: n.target.populated()}
-	if e.Err = n.write(); e.Err != nil {
+	e.Err = n.write()
+	if e.Err != nil {
 		return e
 	}
 	if !e.Changes && n.digest == n.State.Current.Digest {

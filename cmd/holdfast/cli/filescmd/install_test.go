@@ -61,7 +61,8 @@ func TestKVPull_FailedHookLeavesTheLastGoodVersion(t *testing.T) {
 		for range 2 {
 			clitest.Run(t, "", line...).WantResult(t, 1, "--"+hook+" failed (exit status 1): "+hook)
 		}
-		if s.AwaitReport("app/", index, hook); describeTree(t, work+"/conf") != good {
+		s.AwaitReport("app/", index, hook)
+		if describeTree(t, work+"/conf") != good {
 			t.Errorf("after --%s:\n%swant:\n%s", hook, describeTree(t, work+"/conf"), good)
 		}
 	}
@@ -188,7 +189,8 @@ func TestKVPull_TellsABadVersionFromAnOutage(t *testing.T) {
 			line := []string{"kv", "pull", "app/", work + "/conf", "--health-grace=0", "--health-interval=1ms",
 				`--reload=cd "$WORK"; printf '%s,' $(cat conf/v) >>loaded`, `--health=cd "$WORK"; ! grep -f conf/v down`}
 			for i, r := range append([]run{{value: "1", ok: true, loads: "1,"}}, runs...) {
-				if s.CutOff.Store(r.cutOff); r.value != "" {
+				s.CutOff.Store(r.cutOff)
+				if r.value != "" {
 					s.Put("app/v", r.value)
 				}
 				must(t, os.WriteFile(work+"/down", []byte(r.down), 0o600), os.RemoveAll(work+"/loaded"))

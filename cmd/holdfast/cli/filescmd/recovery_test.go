@@ -25,7 +25,8 @@ func TestKVPull_GivesAReturningFileItsPermissions(t *testing.T) {
 		clitest.SucceedLines(t, pull)
 		for name, want := range map[string]fs.FileMode{"sub": 0o755, "sub/x": 0o644} {
 			info, err := os.Stat(work + "/conf/" + name)
-			if must(t, err); info.Mode().Perm() != want {
+			must(t, err)
+			if info.Mode().Perm() != want {
 				t.Errorf("with %s, %s has the mode %v", flags, name, info.Mode())
 			}
 		}
@@ -83,7 +84,8 @@ func TestKVPull_RestoresADeletedTargetIfTheNewestVersionFails(t *testing.T) {
 		s.Put("app/v", hook)
 		must(t, os.RemoveAll(work+"/conf"))
 		clitest.Run(t, "", pullWithHooks(work)...).WantResult(t, 1, "--"+hook+" failed")
-		if wantFile(t, work+"/conf/v", "1"); describeTree(t, work+"/conf") != good {
+		wantFile(t, work+"/conf/v", "1")
+		if describeTree(t, work+"/conf") != good {
 			t.Errorf("after --%s:\n%swant:\n%s", hook, describeTree(t, work+"/conf"), good)
 		}
 	}

@@ -92,7 +92,8 @@ func (r *RetryWarner) Succeeded() {
 func (r *RetryWarner) ReportKeys(h client.FollowerHealth) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.owesRecovery = r.failing && h.Err == nil && !h.Stale; r.owesRecovery {
+	r.owesRecovery = r.failing && h.Err == nil && !h.Stale
+	if r.owesRecovery {
 		r.last = ""
 	} else {
 		ReportKeys(r.Output)(h)

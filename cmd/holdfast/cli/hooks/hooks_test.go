@@ -147,7 +147,8 @@ func TestReporter_CloseSilencesAWatchWithoutHidingAFailure(t *testing.T) {
 		for _, result := range c.results {
 			r.Set(loop.Indexes{"a/": 1}, result)
 		}
-		if r.Close(); got != c.want {
+		r.Close()
+		if got != c.want {
 			t.Errorf("%+v: got %q", c, got)
 		}
 	}

@@ -15,7 +15,8 @@ func TestReportName_NamesTheProgramAlikeOnEveryHost(t *testing.T) {
 		for _, host := range []string{"", "till 1", long + "1", long + "2"} {
 			name := reportName(host, subject)
 			program, _, _ := strings.Cut(name, command.InstanceSeparator)
-			if names[name], programs[program] = true, true; len(name) > sitereport.MaxName {
+			names[name], programs[program] = true, true
+			if len(name) > sitereport.MaxName {
 				t.Errorf("%q is too long", name)
 			}
 		}

@@ -47,7 +47,8 @@ func parseNode(flag, value string) (node, error) {
 	n := node{name, m[1] + m[2], cmp.Or(m[3], defaultClientPort), cmp.Or(m[4], defaultPeerPort)}
 	switch ip, err := netip.ParseAddr(n.Host); {
 	case err != nil:
-		if n.Host = strings.ToLower(n.Host); !isHostName(n.Host) {
+		n.Host = strings.ToLower(n.Host)
+		if !isHostName(n.Host) {
 			return invalid("give one IP address or host name in each flag", "has an invalid host")
 		}
 	case ip.Zone() != "" || (!ip.IsLoopback() && !ip.IsGlobalUnicast()):

@@ -40,7 +40,8 @@ func TestCopies_GuardKeysThatBecomePublic(t *testing.T) {
 	} {
 		clitest.WantLine(t, line, 1, "without a token")
 	}
-	if clitest.SucceedLines(t, "kv pull a/s/ dir"); origin.At("dir").Revision != 0 {
+	clitest.SucceedLines(t, "kv pull a/s/ dir")
+	if origin.At("dir").Revision != 0 {
 		clitest.WantLine(t, "kv sync dir a/pub/d/", 1, "without a token")
 	}
 	clitest.WantNoWarning(t, "kv cp a/pub/y a/pub/z", "kv cp --recurse a/s/ a/t/", "kv import own.json --prefix a/pub/", "kv cp a/s/pub/x a/pub/x --allow-wider")
@@ -85,7 +86,8 @@ func TestKVLoad_GuardsKeysThatAnEnvFileRenames(t *testing.T) {
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t))
 	t.Chdir(t.TempDir())
 	t.Setenv(cliutil.StrictVariable, "1")
-	if clitest.SucceedLines(t, "kv put v/a 1", "kv put v/b 1", "kv put v/db/c 1", "kv render v/ -o v.env"); origin.At("v.env").Revision == 0 {
+	clitest.SucceedLines(t, "kv put v/a 1", "kv put v/b 1", "kv put v/db/c 1", "kv render v/ -o v.env")
+	if origin.At("v.env").Revision == 0 {
 		t.Skip("the file system has no extended attributes")
 	}
 	clitest.WantLine(t, "kv load --prune --yes v.env v/", 1, "v/db/c")

@@ -72,7 +72,8 @@ func TestKV_EverydayUseHasNoEffects(t *testing.T) {
 func TestKVPut_SendsOneRequest(t *testing.T) {
 	n := clitest.NewFakeNode(t)
 	t.Setenv(cliutil.StrictVariable, "1")
-	if clitest.SucceedLines(t, "kv put k 1"); n.Requests != 1 {
+	clitest.SucceedLines(t, "kv put k 1")
+	if n.Requests != 1 {
 		t.Errorf("sent %q", n.Queries)
 	}
 }

@@ -42,7 +42,8 @@ func (k *importCheck) plan(in *cliutil.Source) (command.Plan, error) {
 		defer cancel()
 	}
 	plan, err := k.c.PlanKeys(ctx, k.change)
-	if k.skipped = err != nil && !cliutil.IsUnreadable(err); k.skipped && mayStop { // Otherwise the import retries until --timeout.
+	k.skipped = err != nil && !cliutil.IsUnreadable(err)
+	if k.skipped && mayStop { // Otherwise the import retries until --timeout.
 		return plan, err
 	}
 	if mayStop || plan.Enforced {
@@ -64,7 +65,8 @@ func (k *importCheck) plan(in *cliutil.Source) (command.Plan, error) {
 	if cliutil.AllSet(k.cmd, "force") {
 		review.AddFlags(k.cmd, overwrite)
 	}
-	if k.streams = in.File() == nil || k.skipped; k.streams {
+	k.streams = in.File() == nil || k.skipped
+	if k.streams {
 		buffered := bufio.NewReader(in.Reader)
 		kvexport.NoteSetAside(&plan, buffered)
 		in.Reader = buffered

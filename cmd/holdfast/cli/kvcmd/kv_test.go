@@ -297,7 +297,8 @@ func TestReplica_ListPauseAndResume(t *testing.T) {
 func TestSettings_IgnoreRequestFlagsInEnvironment(t *testing.T) {
 	var asked string
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if asked = r.URL.RequestURI(); r.Method == http.MethodGet {
+		asked = r.URL.RequestURI()
+		if r.Method == http.MethodGet {
 			w.WriteHeader(http.StatusNotFound)
 			return
 		}

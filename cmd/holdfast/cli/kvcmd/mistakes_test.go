@@ -22,7 +22,8 @@ func TestOutput_KeepsFilesThatCannotBeRecreated(t *testing.T) {
 	keeps := func(line, file, text string) {
 		t.Helper()
 		before, _ := os.ReadFile(file)
-		if clitest.WantLine(t, line+file, 1, text); !clitest.FileEquals(file, before) {
+		clitest.WantLine(t, line+file, 1, text)
+		if !clitest.FileEquals(file, before) {
 			t.Errorf("%s%s has replaced the file", line, file)
 		}
 	}

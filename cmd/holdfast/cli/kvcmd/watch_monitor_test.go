@@ -61,7 +61,8 @@ func TestWatchMonitor_ReportsEachProblemOnce(t *testing.T) {
 			script := &scriptedChecks{results: tt.results, exhausted: make(chan struct{})}
 			stop := (&watchMonitor{client: script, out: &out}).start(t.Context())
 			<-script.exhausted
-			if stop(); out.String() != tt.want {
+			stop()
+			if out.String() != tt.want {
 				t.Errorf("%s: got:\n%swant:\n%s", name, &out, tt.want)
 			}
 		})
@@ -103,7 +104,8 @@ func TestKVWatch_CatchesUpWhenItsRightsReturn(t *testing.T) {
 	p.Await("missed")
 	p.Await("delete  w/a/gone")
 	clitest.SucceedLines(t, "kv put w/after 1")
-	if p.Await("w/after"); strings.Contains(p.Printed(), "delete  w/b/hidden") {
+	p.Await("w/after")
+	if strings.Contains(p.Printed(), "delete  w/b/hidden") {
 		t.Error("a key that is only hidden is reported as deleted")
 	}
 }

@@ -58,7 +58,8 @@ func TestKVGet_IsConsistentUnderALock(t *testing.T) {
 	defer node.Close()
 	t.Setenv("HOLDFAST_LOCK_FENCE", "7")
 	for flag, want := range map[string]bool{"--verbose": true, "--stale": false} {
-		if clitest.Run(t, "", "kv", "get", "a", "--http-addr", node.URL, flag); consistent.Load() != want {
+		clitest.Run(t, "", "kv", "get", "a", "--http-addr", node.URL, flag)
+		if consistent.Load() != want {
 			t.Errorf("with %s, consistent is %t", flag, !want)
 		}
 	}

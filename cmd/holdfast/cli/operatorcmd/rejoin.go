@@ -279,7 +279,8 @@ func findOwnRejoin(dir, out string, forks []epochs.Fork) (rejoinReport, error) {
 			r.Changes++
 			r.First, r.Last = cmp.Or(min(r.First, c.Revision), c.Revision), max(r.Last, c.Revision)
 		}
-		if r.Revision = max(r.Last, r.Compacted); r.Revision <= fork.Committed || r.Common > fork.Revision {
+		r.Revision = max(r.Last, r.Compacted)
+		if r.Revision <= fork.Committed || r.Common > fork.Revision {
 			continue // the file is from another recovery
 		}
 		r.Keys = uint64(len(keys))

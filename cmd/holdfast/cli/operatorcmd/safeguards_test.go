@@ -57,7 +57,8 @@ func TestSafeguards_AreEnforcedAtAnEdge(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _ = res.Body.Close(); res.StatusCode != http.StatusConflict {
+	_ = res.Body.Close()
+	if res.StatusCode != http.StatusConflict {
 		t.Errorf("a copy that removes a TTL: %s", res.Status)
 	}
 	edge.Request("PUT", "/v1/copy?allow=lifetime", body)

@@ -104,7 +104,8 @@ func TestExporter_FindsTracesPath(t *testing.T) {
 	} {
 		var paths []string
 		collector := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if paths = append(paths, r.URL.Path); r.URL.Path != c.served {
+			paths = append(paths, r.URL.Path)
+			if r.URL.Path != c.served {
 				http.NotFound(w, r)
 			}
 		}))

@@ -81,7 +81,8 @@ func (r *run) finish() error {
 	if err := cmp.Or(unresolved, r.showSteps(c, ended)); err != nil {
 		return err
 	}
-	if r.result.Done = len(r.result.Steps)+len(r.result.Unheard) == 0; r.result.Done {
+	r.result.Done = len(r.result.Steps)+len(r.result.Unheard) == 0
+	if r.result.Done {
 		r.say("No step remains.")
 	}
 	if voters := slices.DeleteFunc(slices.Clone(r.result.Members), func(m command.Standing) bool { return !m.Voter }); len(voters) < 3 {
@@ -136,7 +137,8 @@ func (r *run) review(p *lost.Plan) (context.Context, error) {
 	for _, why := range p.Unread {
 		cliutil.Warner(r.cmd)(why)
 	}
-	if r.dismiss = r.dismiss && (p.Pending() || len(p.Fenced) > 0); !r.dismiss {
+	r.dismiss = r.dismiss && (p.Pending() || len(p.Fenced) > 0)
+	if !r.dismiss {
 		return review.Confirm(r.cmd, p.Effects, p.Action())
 	}
 	for _, name := range p.Fenced {

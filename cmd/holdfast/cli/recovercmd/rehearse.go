@@ -29,7 +29,8 @@ func (r *run) rehearse() error {
 	after := r.result.Situation
 	after.Members = slices.DeleteFunc(slices.Clone(after.Members), func(m command.Standing) bool { return m.Site == after.HomeSite })
 	r.say("The cluster has a quorum, so this is a rehearsal of the loss of site %s.\n\nIf a learner survives:", after.HomeSite)
-	if r.result.Promotion = r.rehearsed(after.ChooseLearner(r.site, r.obstacle)); r.result.Promotion != nil {
+	r.result.Promotion = r.rehearsed(after.ChooseLearner(r.site, r.obstacle))
+	if r.result.Promotion != nil {
 		r.findLearnerGaps(after)
 		r.findStrandedSites(after)
 	}
@@ -49,7 +50,8 @@ func (r *run) rehearse() error {
 	if err != nil && wrongSecret != nil {
 		r.missing(wrongSecret.Error())
 	}
-	if r.result.Rebuild = r.rehearsed(choice, cmp.Or(err, wrongSecret)); r.result.Rebuild == nil && r.result.Promotion == nil {
+	r.result.Rebuild = r.rehearsed(choice, cmp.Or(err, wrongSecret))
+	if r.result.Rebuild == nil && r.result.Promotion == nil {
 		return problem.New("fix what is listed as missing, either for the promotion of a learner or for the rebuild from the backup",
 			"this host could not recover the cluster")
 	}

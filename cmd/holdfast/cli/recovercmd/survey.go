@@ -144,7 +144,8 @@ func (r *run) askClientPort(ctx context.Context, address string) (report recover
 	}
 	defer c.Close()
 	if relayed {
-		if report.Err = remote.Err; report.Err == nil {
+		report.Err = remote.Err
+		if report.Err == nil {
 			report.Survivors, _, report.Err = c.SurvivorsAt(ctx, remote.ID)
 			report.Node, report.MayOnlyLearn = remote.ID, true
 		}

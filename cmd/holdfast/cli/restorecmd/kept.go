@@ -42,7 +42,8 @@ func findKeptKeys(cmd *cobra.Command, c *client.Client, snapshotFile *io.Section
 			return nil
 		},
 	})
-	if kept.count, kept.lost = uint64(len(kept.names)), plan.Lost; kept.count == cliutil.StepsShown {
+	kept.count, kept.lost = uint64(len(kept.names)), plan.Lost
+	if kept.count == cliutil.StepsShown {
 		kept.count = max(kept.count, sum.Conflicts)
 	}
 	if err != nil && !cliutil.IsUnreadable(err) {

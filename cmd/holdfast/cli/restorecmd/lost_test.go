@@ -85,7 +85,8 @@ func TestRestore_PrintsACommandThatRestoresAKeptKey(t *testing.T) {
 	message := clitest.Succeed(t, "restore", "--from", dir, "--yes").Err
 	s.Move("held", clitest.KeyState{Kind: "release", Value: "new"}, clitest.KeyState{Kind: "permanent", Value: "new"})
 	clitest.FollowWithJournal(t, "vault", dir)()
-	if runRemedy(t, message); s.State("held") != want {
+	runRemedy(t, message)
+	if s.State("held") != want {
 		t.Errorf("got %v after %q", s.State("held"), message)
 	}
 }

@@ -59,7 +59,8 @@ func TestJournalRecover_RejectsTheSetAsideFileOfAnotherCluster(t *testing.T) {
 		_, err := s.SetAside(t.Context(), 1, file)
 		return err
 	})
-	if _ = dir.Close(); err != nil {
+	_ = dir.Close()
+	if err != nil {
 		t.Fatal(err)
 	}
 	l.Start()

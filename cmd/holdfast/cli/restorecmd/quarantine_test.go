@@ -44,7 +44,8 @@ func TestRestore_AllowsForQuarantinedRevisions(t *testing.T) {
 			if offline {
 				clitest.Succeed(t, "restore", "--from", from, "--data-dir", l.Config.DataDir, "--node", "n1", "--site", "home")
 			}
-			if clitest.StartNodeWithKeys(t, l, "a"); !offline {
+			clitest.StartNodeWithKeys(t, l, "a")
+			if !offline {
 				clitest.Succeed(t, "restore", "--from", from, "--yes")
 			}
 			if _, pause := savedState(t, l); !pause.Unknown || pause.Length < time.Hour {

@@ -28,7 +28,8 @@ func TestRestore_DiagnosesABadSnapshotFile(t *testing.T) {
 		}
 		for _, args := range [][]string{{"snapshot", "inspect"}, {"snapshot", "restore"}, {"restore", "--from"}} {
 			r := clitest.Run(t, "", append(args, path)...)
-			if r.WantError(t, path+want); r.Status != 1 || strings.Contains(r.Err, "one restore") {
+			r.WantError(t, path+want)
+			if r.Status != 1 || strings.Contains(r.Err, "one restore") {
 				t.Errorf("%q: %+v", args, r)
 			}
 		}

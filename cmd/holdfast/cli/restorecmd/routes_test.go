@@ -55,7 +55,8 @@ func TestRestore_PausesLostLocksOnEveryRoute(t *testing.T) {
 		rollBack()
 		clitest.Succeed(t, "operator", "advance-revision", "--yes")
 		restore()
-		if wantHoldersCovered(t, l, route); route != "full" {
+		wantHoldersCovered(t, l, route)
+		if route != "full" {
 			clitest.Succeed(t, "operator", "lock-pause", "end", "--yes")
 			restore()
 			clitest.Succeed(t, "lock", "--try", "l/endless", "--", "true")

@@ -28,7 +28,8 @@ func wantPauseOnEveryRoute(t *testing.T, source string, length time.Duration, wi
 			if offline {
 				clitest.Succeed(t, "restore", "--from", from, "--data-dir", l.Config.DataDir, "--node", "n1", "--site", "home")
 			}
-			if clitest.StartNodeWithKeys(t, l, "a"); !offline {
+			clitest.StartNodeWithKeys(t, l, "a")
+			if !offline {
 				clitest.Succeed(t, "restore", "--from", from, "--yes")
 			}
 			_, pause := savedState(t, l)
@@ -81,9 +82,13 @@ func TestRestore_RemembersALostEnd(t *testing.T) {
 			clitest.PutNow(old, "a", "late")
 			check(old.Stop())
 			defer old.Start() // the cleanup stops it again
-			if lost := list("*.segment")[first:]; corruption == "corrupt" || corruption == "purged" {
+			lost := list("*.segment")[first:]
+			if corruption == "corrupt" || corruption == "purged" {
 				check(os.Truncate(lost[0], 0))
-			} else if remove(lost); corruption == "no manifest" {
+			} else {
+				remove(lost)
+			}
+			if corruption == "no manifest" {
 				remove(list("manifest.json"))
 			}
 			clitest.Succeed(t, "journal", "--repair", "--to", backup, "--yes")

@@ -54,11 +54,13 @@ func TestJournalRecover_FollowsLostWritesAcrossAJumpOnce(t *testing.T) {
 		clitest.Succeed(t, "kv", "put", "a/after", "1")
 	})
 	args := []string{"journal", "recover", dir, "--timeline=1", "--prefix=a/", "--yes"}
-	if clitest.Succeed(t, args...); s.State("a/before") == clitest.AbsentKey || s.State("a/after") == clitest.AbsentKey {
+	clitest.Succeed(t, args...)
+	if s.State("a/before") == clitest.AbsentKey || s.State("a/after") == clitest.AbsentKey {
 		t.Error("a key is missing")
 	}
 	clitest.Succeed(t, "kv", "delete", "a/before")
-	if clitest.WantOnStderr(t, 1, "need no action", args...); s.State("a/before") != clitest.AbsentKey {
+	clitest.WantOnStderr(t, 1, "need no action", args...)
+	if s.State("a/before") != clitest.AbsentKey {
 		t.Error("a deleted key was recovered again")
 	}
 }

@@ -183,7 +183,8 @@ func TestStart_ObjectsToDiscardingASitesOwnKeys(t *testing.T) {
 	r := rollout(command.RolloutComplete)
 	r.Discards = "shops/shop-1/own"
 	specs := serve(t, r)
-	if clitest.WantLine(t, startLine, 1, r.Discards); len(specs) > 0 {
+	clitest.WantLine(t, startLine, 1, r.Discards)
+	if len(specs) > 0 {
 		t.Error("the rollout has started")
 	}
 	clitest.WantLine(t, startLine+" --force", 0, "is complete")

@@ -18,7 +18,8 @@ import (
 func TestEdgeRow_DoesNotCallAStaleEdgeInSync(t *testing.T) {
 	e := clitest.EdgeAt("shop", "e1", "l1")
 	for staleness, want := range map[float64]string{2: "in sync", 37: "stale", -1: "stale"} {
-		if e.Staleness = staleness; edgeRow(e, "")[3] != want {
+		e.Staleness = staleness
+		if edgeRow(e, "")[3] != want {
 			t.Errorf("got %q, want %s", edgeRow(e, ""), want)
 		}
 	}

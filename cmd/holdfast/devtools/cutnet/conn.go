@@ -123,7 +123,8 @@ func (c *Conn) Read(b []byte) (int, error) {
 		return 0, err
 	}
 	n := copy(b, c.held)
-	if c.held = c.held[n:]; len(c.held) > 0 {
+	c.held = c.held[n:]
+	if len(c.held) > 0 {
 		return n, nil
 	}
 	err := c.heldErr

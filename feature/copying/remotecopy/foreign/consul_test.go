@@ -57,7 +57,8 @@ func TestApplyInTransactions_RejectsOnlyTheOffendingItem(t *testing.T) {
 	applied, err := applyInTransactions([]remotecopy.Item{{Key: "a"}, {Key: "bad"}, {Key: "b"}, {Key: "a"}, {Key: "c"}}, func(items []remotecopy.Item) error {
 		keys := ""
 		for _, it := range items {
-			if keys += it.Key; it.Key == "bad" {
+			keys += it.Key
+			if it.Key == "bad" {
 				return rejection("no")
 			}
 		}
@@ -86,7 +87,8 @@ func consulWith(t *testing.T, keys ...string) (c *consul, set func(...string)) {
 				listing = append(listing, consulEntry{Key: "f/" + key})
 			}
 		}
-		if w.Header().Set("X-Consul-Index", "5"); listing == nil {
+		w.Header().Set("X-Consul-Index", "5")
+		if listing == nil {
 			w.WriteHeader(http.StatusNotFound)
 			return
 		}

@@ -91,7 +91,8 @@ func TestEtcdChanges_DeliversEachChangeOnceInOrder(t *testing.T) {
 		for i := range 20 {
 			etcd.write(fmt.Sprintf("app/a=%d other=1 app/brief=1 app/brief", i))
 			want += fmt.Sprintf(" a=%d brief=1 brief", i)
-			if f.run(time.Second); i%7 == 0 {
+			f.run(time.Second)
+			if i%7 == 0 {
 				f.store.Close()
 			}
 		}

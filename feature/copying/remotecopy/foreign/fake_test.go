@@ -184,7 +184,8 @@ func (f *fakeEtcd) readRange(q *fakeRequest) (status int, page object) {
 	}
 	live := map[string]int{}
 	for i, c := range f.history[:revision] {
-		if live[c.key] = i + 1; c.value == "" || !q.contains(c.key) {
+		live[c.key] = i + 1
+		if c.value == "" || !q.contains(c.key) {
 			delete(live, c.key)
 		}
 	}

@@ -38,7 +38,8 @@ func (f *fakeEtcd) contents() string {
 	defer f.mu.Unlock()
 	live := map[string]string{}
 	for _, c := range f.history {
-		if live[c.key] = c.key + "=" + c.value; c.value == "" || !strings.HasPrefix(c.key, "app/") {
+		live[c.key] = c.key + "=" + c.value
+		if c.value == "" || !strings.HasPrefix(c.key, "app/") {
 			delete(live, c.key)
 		}
 	}

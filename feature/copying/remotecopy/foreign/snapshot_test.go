@@ -29,7 +29,8 @@ func must(t *testing.T, err error) {
 type state map[string]string
 
 func (s state) add(it remotecopy.Item) error {
-	if s[it.Key] = fmt.Sprintf("%q %d %v", it.Value, it.Flags, it.Locked && (it.Ephemeral || it.MaybeEphemeral)); it.Deleted {
+	s[it.Key] = fmt.Sprintf("%q %d %v", it.Value, it.Flags, it.Locked && (it.Ephemeral || it.MaybeEphemeral))
+	if it.Deleted {
 		delete(s, it.Key)
 	}
 	return nil

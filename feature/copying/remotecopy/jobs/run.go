@@ -156,7 +156,8 @@ func (r *run) perform(ctx context.Context, t *remotecopy.Task) error {
 // loadReplaced sets the mirror's Replaced field. It reads the record again, because r.record may be
 // older than the last run.
 func (r *run) loadReplaced(ctx context.Context) error {
-	if r.mirror.Replaced = !r.record.Spec.Replace; r.mirror.Replaced {
+	r.mirror.Replaced = !r.record.Spec.Replace
+	if r.mirror.Replaced {
 		return nil // the target began empty
 	}
 	now, err := r.m.record(ctx, r.record.Spec.ID)
@@ -215,7 +216,8 @@ func (r *run) fail(err error, first bool) {
 	if !first {
 		return
 	}
-	if r.failing++; r.failing == 1 {
+	r.failing++
+	if r.failing == 1 {
 		r.since = time.Now()
 		r.m.Log.Warn("job cannot make progress; retrying", "job", r.record.Spec.ID, "error", err)
 	}
@@ -225,7 +227,8 @@ func (r *run) fail(err error, first bool) {
 func (r *run) endRetry() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.failing--; r.failing == 0 {
+	r.failing--
+	if r.failing == 0 {
 		r.problem = nil
 	}
 }
