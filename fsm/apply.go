@@ -45,6 +45,7 @@ func applyCommand(b *store.Batch, c command.Command, a *collector) (res command.
 	case m != nil:
 		return command.Result{Err: m.Refusal()}, nil
 	}
+
 	res.OK = true
 	switch c := c.(type) {
 	case *command.Term:
@@ -63,6 +64,7 @@ func applyCommand(b *store.Batch, c command.Command, a *collector) (res command.
 		if c.Permanent {
 			err = markRemoved(b, c.ID)
 		}
+
 	case *command.Put:
 		res, err = put(b, c)
 	case *command.Delete:
@@ -75,12 +77,14 @@ func applyCommand(b *store.Batch, c command.Command, a *collector) (res command.
 				break
 			}
 		}
+
 	case *command.SessionCreate:
 		err = createSession(b, &c.Session)
 	case *command.SessionDestroy:
 		err = destroySession(b, *c)
 	case *command.SetSessionDeadlines:
 		err = setSessionDeadlines(b, c)
+
 	case *command.Lock:
 		res, err = lock(b, c)
 	case *command.Unlock:
@@ -91,12 +95,14 @@ func applyCommand(b *store.Batch, c command.Command, a *collector) (res command.
 		err = purge(b)
 	case *command.AdvanceLocks:
 		err = advanceLocks(b)
+
 	case *command.Expire:
 		err = expire(b, c)
 	case *command.Txn:
 		res, err = txn(b, c, a)
 	case *command.Once:
 		res, err = once(b, c, a)
+
 	case *command.SettingPut:
 		res, err = putSetting(b, c)
 	case *command.SettingsChange:
@@ -109,6 +115,7 @@ func applyCommand(b *store.Batch, c command.Command, a *collector) (res command.
 		res, err = setMirror(b, c)
 	case *command.QuotaSet:
 		res.OK, err = b.SetQuota(c)
+
 	case *command.AdvanceRevision:
 		if res.OK, err = b.AdvanceRevision(c.After); !res.OK {
 			res.Err = command.ErrInvalidCommand.With("revisions are too high to be advanced again")
@@ -121,6 +128,7 @@ func applyCommand(b *store.Batch, c command.Command, a *collector) (res command.
 	default:
 		res = command.Result{Err: command.ErrInvalidCommand.With("kind %d", c.Kind())}
 	}
+
 	switch c.(type) {
 	case *command.Delete, *command.DeleteTree, *command.Txn, *command.RolloutStep:
 		if err == nil && res.OK {

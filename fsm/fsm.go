@@ -86,15 +86,18 @@ func (f *FSM) apply(logs []*raft.Log, responses []any) error {
 	b := f.state.Begin()
 	defer func() { b.Discard() }()
 	defer f.discard()
+
 	term := f.term.Load()
 	stamp, _ := f.state.Stamp()
 	f.records.budget = command.MaxAnswer
 	defer f.records.next(command.ID{}) // drop the collected records
+
 	for i, l := range logs {
 		if l.Index <= b.Applied() {
 			f.enqueue(l, nil, nil)
 			continue
 		}
+
 		switch l.Type {
 		case raft.LogConfiguration:
 			b.Configuration(l.Index, l.Term, raft.DecodeConfiguration(l.Data))
@@ -106,6 +109,7 @@ func (f *FSM) apply(logs []*raft.Log, responses []any) error {
 			if err != nil {
 				panic(fmt.Sprintf("fsm: entry %d of term %d: %v", l.Index, l.Term, err))
 			}
+
 			// Cluster time must never go back, but a new leader may stamp its first entries before
 			// it has applied the last entry of its predecessor. The clock of another term may be ahead, so
 			// a rejected entry's stamp counts only while a member could run a version that counts it.
@@ -113,6 +117,7 @@ func (f *FSM) apply(logs []*raft.Log, responses []any) error {
 			if !rejected || !b.HasUsedLevel(command.LevelFleets) {
 				stamp = max(stamp, entry.Stamp)
 			}
+
 			b.Entry(l.Index, l.Term, stamp, entry.Wall)
 			results := make([]command.Result, len(entry.Commands))
 			responses[i] = results
@@ -121,6 +126,7 @@ func (f *FSM) apply(logs []*raft.Log, responses []any) error {
 				rejectAll(results)
 				continue
 			}
+
 			b.Prefetch(entry.Commands)
 			restores := false
 			for k, c := range entry.Commands {
@@ -136,6 +142,7 @@ func (f *FSM) apply(logs []*raft.Log, responses []any) error {
 					return fmt.Errorf("apply entry %d: %w", l.Index, err)
 				}
 			}
+
 			if !restores {
 				continue
 			}
@@ -148,6 +155,7 @@ func (f *FSM) apply(logs []*raft.Log, responses []any) error {
 			}
 		}
 	}
+
 	if err := b.Publish(); err != nil {
 		return fmt.Errorf("publish state: %w", err)
 	}

@@ -66,6 +66,7 @@ func lockOrWait(b *store.Batch, c *command.Lock) (command.Result, error) {
 	if err != nil {
 		return command.Result{}, err
 	}
+
 	if holder == c.Session {
 		return command.Result{OK: true}, q.claim(holder)
 	}
@@ -79,6 +80,7 @@ func lockOrWait(b *store.Batch, c *command.Lock) (command.Result, error) {
 			return command.Result{OK: ok}, err
 		}
 	}
+
 	if !c.Wait {
 		return command.Result{}, nil
 	}
@@ -87,6 +89,7 @@ func lockOrWait(b *store.Batch, c *command.Lock) (command.Result, error) {
 	} else if refusal != nil {
 		return command.Result{Err: refusal}, nil
 	}
+
 	before := q
 	added, err := q.add(c)
 	if err != nil {
@@ -96,6 +99,7 @@ func lockOrWait(b *store.Batch, c *command.Lock) (command.Result, error) {
 		_, fresh, err := findWaiter(b, c.Key, c.Session)
 		return command.Result{Fresh: fresh}, err
 	}
+
 	if holder == "" && q.phase == phaseHeld {
 		q.enter(phaseFree, 0)
 	}

@@ -58,6 +58,7 @@ func replayResult(b *store.Batch, c *command.Once, result []byte, a *collector) 
 	if [16]byte(result) != c.Request {
 		return command.Result{Err: command.ErrKeyReused}, nil
 	}
+
 	res, err := command.DecodeResult(result[len(c.Request):])
 	if err != nil {
 		return command.Result{}, fmt.Errorf("result of idempotency key %q: %w", c.Key, err)
@@ -65,11 +66,13 @@ func replayResult(b *store.Batch, c *command.Once, result []byte, a *collector) 
 	if res.Txn == nil {
 		return res, nil
 	}
+
 	a.begin(0)
 	if !a.wanted {
 		res.Txn.Records = nil
 		return res, nil
 	}
+
 	t, _ := c.Command.(*command.Txn)
 	for i := range res.Txn.Records {
 		rec := &res.Txn.Records[i]
@@ -77,6 +80,7 @@ func replayResult(b *store.Batch, c *command.Once, result []byte, a *collector) 
 			rec.Value = nil
 			continue
 		}
+
 		giver, n := binary.Uvarint(rec.Value)
 		if t == nil || giver >= uint64(len(t.Ops)) {
 			return command.Result{Err: command.ErrKeyReused}, nil
@@ -85,6 +89,7 @@ func replayResult(b *store.Batch, c *command.Once, result []byte, a *collector) 
 			rec.Value = bytes.Clone(rec.Value[n:])
 			continue
 		}
+
 		if a.budget < 0 {
 			return command.Result{Err: command.ErrNotAnswered, Revision: res.Revision}, nil
 		}

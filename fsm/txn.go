@@ -199,18 +199,21 @@ func (d *draft) write(op *command.TxnOp) (_ *command.Record, what string, err er
 			return nil, fmt.Sprintf("failed to set key %q %s", op.Key, command.DueToLockDelay), err
 		}
 	}
+
 	if op.Verb == command.VerbDelete || op.Verb == command.VerbDeleteCAS {
 		if exists {
 			d.keys[op.Key] = nil
 		}
 		return nil, "", nil
 	}
+
 	// The session and LockIndex are kept, because locks are advisory and LockIndex must not decrease
 	// while the key exists.
 	rec, changed := old, !same
 	if !exists {
 		rec = command.Record{Key: op.Key, CreateRevision: d.b.NextRevision()}
 	}
+
 	switch op.Verb {
 	case command.VerbIncr:
 		if rec.Value, what = op.Incr.Add(op.Key, &old, exists); what != "" {
@@ -233,6 +236,7 @@ func (d *draft) write(op *command.TxnOp) (_ *command.Record, what string, err er
 		return nil, "", fmt.Errorf("no rule says how %v writes", op.Verb)
 	}
 	changed = changed || rec.TTL != old.TTL
+
 	if op.Verb == command.VerbLock {
 		if no, err := reservedForQueue(d.b, &rec); err != nil || no {
 			return nil, fmt.Sprintf("failed to lock key %q, lock is already held", op.Key), err
@@ -249,6 +253,7 @@ func (d *draft) write(op *command.TxnOp) (_ *command.Record, what string, err er
 		rec.Session, changed = "", true
 		d.unlocked = append(d.unlocked, op.Key)
 	}
+
 	d.records = append(d.records, rec)
 	drafted := &d.records[len(d.records)-1]
 	if changed {

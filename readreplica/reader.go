@@ -147,6 +147,7 @@ func (r *Reader) Read(ctx context.Context, o command.ReadOptions, fn func(comman
 	if at := r.node.Diverged(); at != 0 {
 		return r.info(node.Instant{}, false), command.ErrDiverged.With("since revision %d", at)
 	}
+
 	if o.MinRevision > 0 {
 		if err := r.awaitRevision(ctx, o); err != nil {
 			return r.info(node.Instant{}, false), err
@@ -163,12 +164,14 @@ func (r *Reader) Read(ctx context.Context, o command.ReadOptions, fn func(comman
 			}
 		}
 	}
+
 	fresh := false // ask the leader although the mode is stale
 	for {
 		asOf, known, err := r.gate(ctx, o, fresh)
 		if err != nil {
 			return r.info(asOf, known), err
 		}
+
 		history := r.node.Divergences() // before the view is opened, so that old data never gets a new number
 		revision, oldest, err := r.evaluateAwaitingRepair(ctx, fn)
 		info := r.info(asOf, known)
@@ -176,10 +179,12 @@ func (r *Reader) Read(ctx context.Context, o command.ReadOptions, fn func(comman
 		if err != nil {
 			return info, err
 		}
+
 		info.Revision, info.Oldest = revision, oldest
 		if o.Mode == command.ReadConsistent {
 			info.Staleness = 0
 		}
+
 		if o.MaxStale > 0 && (!known || info.Staleness > o.MaxStale) {
 			if fresh {
 				return info, command.ErrTooStale.With("this node's state is %v old, and max_stale is %v", info.Staleness, o.MaxStale)
@@ -199,6 +204,7 @@ func (r *Reader) gate(ctx context.Context, o command.ReadOptions, fresh bool) (a
 	if mode == command.ReadDefault && r.node.Learner() && !r.cfg.AskLeader {
 		mode = command.ReadStale
 	}
+
 	if mode == command.ReadConsistent && o.Confirmed {
 		asOf, known = r.proof.get()
 		return asOf, known, nil
@@ -210,6 +216,7 @@ func (r *Reader) gate(ctx context.Context, o command.ReadOptions, fresh bool) (a
 		asOf, known = r.proof.get()
 		return asOf, known, err
 	}
+
 	asOf, known = r.proof.get()
 	switch {
 	case o.MaxStale > 0 && (fresh || !known || age(asOf, r.clock) > o.MaxStale):
@@ -222,6 +229,7 @@ func (r *Reader) gate(ctx context.Context, o command.ReadOptions, fresh bool) (a
 		if ctx.Err() != nil || errors.Is(err, command.ErrPaused) {
 			return asOf, known, err
 		}
+
 		why := "the leader is unreachable"
 		if r.node.KnowsLeader() {
 			why = "it has not caught up with the leader in time"

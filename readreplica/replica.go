@@ -179,10 +179,12 @@ func (r *Replica) probeOnce() {
 		}
 		return
 	}
+
 	r.failed.Store(0)
 	began := r.clock.Monotonic()
 	before := time.Duration(r.lastSuccess.Swap(int64(began)))
 	away := !known || before == 0 || began-before > r.contactLimit()
+
 	// The leader's index goes down if all voters are rolled back. This response then replaces the
 	// earlier ones, whose indexes this node may never reach.
 	rewound := p.Index < r.awaited
@@ -195,6 +197,7 @@ func (r *Replica) probeOnce() {
 		// probe was still useful for reporting this replica's status.
 		return
 	}
+
 	first := (away && r.returning.CompareAndSwap(false, true)) || (rewound && r.returning.Load())
 	ctx := r.waits
 	had, _ := r.state.Applied()
@@ -222,7 +225,9 @@ func (r *Replica) probeOnce() {
 // then stores byLog as the node's latest catch-up.
 func (r *Replica) recordCatchUp(returned bool, byLog command.CatchUp) {
 	by := r.node.CatchUp()
-	if before := r.lastCatchUp.Load(); returned && ((before == nil && by.Kind == "") || (before != nil && by == *before)) {
+	before := r.lastCatchUp.Load()
+	noTransfer := (before == nil && by.Kind == "") || (before != nil && by == *before)
+	if returned && noTransfer {
 		r.node.CaughtUp(byLog)
 		by = byLog
 	}
@@ -253,6 +258,7 @@ func (r *Replica) ReplicaStatus() command.ReplicaStatus {
 	case n.State == "Learner" || r.node.Learner(): // includes a learner whose Raft has stopped
 		s.Mode = "learner"
 	}
+
 	now := r.clock.Monotonic()
 	contact := time.Duration(-1)
 	if at := time.Duration(r.lastSuccess.Load()); at != 0 {
@@ -265,6 +271,7 @@ func (r *Replica) ReplicaStatus() command.ReplicaStatus {
 	if t := r.FreshAsOf(); !t.IsZero() {
 		s.FreshAsOf = t.UTC().Format(time.RFC3339Nano)
 	}
+
 	failure, limit := r.node.Failure(), r.contactLimit()
 	switch {
 	case errors.Is(failure, command.ErrFenced):

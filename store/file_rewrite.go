@@ -185,6 +185,7 @@ func (s *State) finishRewrite(old *statefile.File, b *statefile.Builder, from sc
 	case ver.immutable != nil || ver.ahead:
 		return errors.New("the state file has an unfinished write")
 	}
+
 	m := s.durable.Load().meta
 	b.Limiter = statefile.RateLimiter{}
 	b.Start()
@@ -193,6 +194,7 @@ func (s *State) finishRewrite(old *statefile.File, b *statefile.Builder, from sc
 	if err := cmp.Or(err, b.Drain()); err != nil {
 		return err
 	}
+
 	if err := b.Check(&m); err != nil {
 		return err
 	}
@@ -202,6 +204,7 @@ func (s *State) finishRewrite(old *statefile.File, b *statefile.Builder, from sc
 	if err := b.Close(); err != nil {
 		return err
 	}
+
 	file, _, _, err := statefile.Open(b.Path, s.cfg.MaxData)
 	if err != nil {
 		return err
@@ -213,6 +216,7 @@ func (s *State) finishRewrite(old *statefile.File, b *statefile.Builder, from sc
 	if err := s.install(file); err != nil {
 		return err
 	}
+
 	s.mu.Lock()
 	n := *s.current.Load()
 	n.file = file

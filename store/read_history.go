@@ -23,6 +23,7 @@ func (o *overlay) walk(from schema.Position, through uint64, fn func(at schema.P
 	if err != nil {
 		return err
 	}
+
 	key := from.Bytes()
 	order := statefile.ContinuityFrom(from, o.floor)
 	for err = c.Seek(key[:]); err == nil && c.Key != nil; err = c.Next() {
@@ -47,6 +48,7 @@ func (o *overlay) walk(from schema.Position, through uint64, fn func(at schema.P
 	if err != nil {
 		return t.Report(statefile.CorruptFile(err))
 	}
+
 	for _, l := range [...]*memtable{o.under, o.top} {
 		if l == nil {
 			continue

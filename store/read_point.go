@@ -66,6 +66,7 @@ func (v *View) pointAt(t time.Time) (_ command.Found, err error) {
 		}
 		return m
 	}
+
 	var found []command.Crossing
 	m, first := &v.version.meta, at(max(v.floor, 1))
 	last := first
@@ -79,6 +80,7 @@ func (v *View) pointAt(t time.Time) (_ command.Found, err error) {
 		if low.Time.After(t) || !high.Time.After(t) {
 			continue
 		}
+
 		for err == nil && m.NextRevision(low.Revision) < high.Revision {
 			if mid := at(low.Revision + (high.Revision-low.Revision)/2); mid.Time.After(t) {
 				high = mid
@@ -88,9 +90,11 @@ func (v *View) pointAt(t time.Time) (_ command.Found, err error) {
 		}
 		found = append(found, command.Crossing{Moment: low, Until: high.Time})
 	}
+
 	if !last.Time.After(t) {
 		found = append(found, command.Crossing{Moment: last, Until: t})
 	}
+
 	switch {
 	case err != nil:
 		return command.Found{}, err

@@ -84,6 +84,7 @@ func (o *overlay) sizeUnder(prefix string) (keys, bytes uint64, ok bool) {
 	if err != nil {
 		return 0, 0, false
 	}
+
 	lookups := sum.Keys/stepsPerLookup + 1
 	for _, l := range [...]*memtable{o.top, o.under} {
 		l.under(prefix, func(key string, c *schema.Change) bool {
@@ -95,6 +96,7 @@ func (o *overlay) sizeUnder(prefix string) (keys, bytes uint64, ok bool) {
 					return true
 				}
 			}
+
 			var filed schema.Pointer
 			var there bool
 			if filed, there, err = t.Find(key, false); err != nil {

@@ -517,6 +517,7 @@ func (o *overlay) scan(prefix, after string, withDeleted bool, fn func(key strin
 	if err != nil {
 		return err
 	}
+
 	// The sources are ordered by precedence. If several have the same key, the first one wins.
 	sources := make([]source, 0, 4)
 	for _, l := range [...]*memtable{o.top, o.under} {
@@ -544,12 +545,14 @@ func (o *overlay) scan(prefix, after string, withDeleted bool, fn func(key strin
 		}
 		sources = append(sources, source{file: tombs, tomb: true})
 	}
+
 	from := max(prefix, after)
 	for i := range sources {
 		if err := sources[i].seek(from); err != nil {
 			return o.report(statefile.CorruptFile(err))
 		}
 	}
+
 	for {
 		first := -1
 		for i := range sources {
@@ -560,6 +563,7 @@ func (o *overlay) scan(prefix, after string, withDeleted bool, fn func(key strin
 		if first < 0 || !strings.HasPrefix(sources[first].key, prefix) {
 			return nil
 		}
+
 		key := sources[first].key
 		l, err := sources[first].located()
 		if err != nil {
@@ -576,6 +580,7 @@ func (o *overlay) scan(prefix, after string, withDeleted bool, fn func(key strin
 				return err
 			}
 		}
+
 		// Advance all sources that are at this key. The winning source goes last, because the key
 		// variable points into its memory and is still needed to compare the other sources.
 		for i := len(sources) - 1; i >= first; i-- {

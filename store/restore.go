@@ -116,6 +116,7 @@ func (b *Batch) restore(c *command.Restore) (revision uint64, err error) {
 			ahead.out.Discard()
 		}
 	}()
+
 	attempt := func() error {
 		if err := s.Err(); err != nil {
 			// Do not wrap the error, or it could be taken for a full disk and be retried.
@@ -129,6 +130,7 @@ func (b *Batch) restore(c *command.Restore) (revision uint64, err error) {
 				return err
 			}
 		}
+
 		if err := r.complete(b); err != nil {
 			return err
 		}
@@ -139,6 +141,7 @@ func (b *Batch) restore(c *command.Restore) (revision uint64, err error) {
 		}
 		return err
 	}
+
 	// Try a prebuilt file without waiting for space. It is already on disk, and swapping it in
 	// frees the space of the old file.
 	if ahead != nil {
@@ -418,12 +421,14 @@ func (r *restorer) addRestoreRevision(b *Batch) error {
 		changes = append(changes, c)
 		return c.At
 	}
+
 	at := add(schema.TableCluster, command.Record{Value: bytesutil.MustJSON(m.Cluster)})
 	m.ClusterRev, m.ClusterK = at.Rev, at.K
 	for _, row := range b.members {
 		at := add(schema.TableMember, command.Record{Key: row.ID, Value: bytesutil.MustJSON(row.Member)})
 		r.members = append(r.members, schema.Member{Member: row.Member, Rev: at.Rev, K: at.K})
 	}
+
 	for _, space := range b.keptSpaces() {
 		err := b.scan(space, "", false, func(key string, l located) (bool, error) {
 			rec, err := b.record(strings.Clone(key), l, nil)
@@ -436,6 +441,7 @@ func (r *restorer) addRestoreRevision(b *Batch) error {
 			return err
 		}
 	}
+
 	slices.Sort(r.holds)
 	for _, key := range r.holds {
 		hold, _, err := b.Get(key) // its flags say whether the lock outlasts a delete of its key
@@ -445,6 +451,7 @@ func (r *restorer) addRestoreRevision(b *Batch) error {
 		}
 		add(schema.TableKV, command.Record{Key: key, Flags: hold.Flags, CreateRevision: m.Revision})
 	}
+
 	var snapshot schema.Digest
 	copy(snapshot[:], r.checksum[:])
 	m.Lineage = schema.ExtendLineage(snapshot, m.Revision, changes)

@@ -107,6 +107,7 @@ func (s *State) TrialRestore(ctx context.Context, at command.PointInTime, open f
 	}); err != nil {
 		return 0, err
 	}
+
 	snapshot, err := open()
 	if err != nil {
 		return 0, err
@@ -115,6 +116,7 @@ func (s *State) TrialRestore(ctx context.Context, at command.PointInTime, open f
 	if err != nil {
 		return 0, err
 	}
+
 	r := s.newRestorer(&command.Restore{}, "trial-"+rand.Text(), nil)
 	if err := r.buildFrom(func() error {
 		_, _, err := snapfile.Decode(pipe.WithContext(ctx, snapshot), snapfile.Visitor{
@@ -139,6 +141,7 @@ func (s *State) TrialRestore(ctx context.Context, at command.PointInTime, open f
 		return 0, err
 	}
 	r.out.Discard()
+
 	if string(want.Sum(nil)) != string(got.Sum(nil)) {
 		return keys, command.ErrJournal.With("its records at revision %d differ from the cluster's", at.Revision)
 	}

@@ -88,10 +88,13 @@ func (c StateConfig) validate() (StateConfig, error) {
 	if c.Log == nil {
 		c.Log = hclog.NewNullLogger()
 	}
+
+	negativeSize := c.BufferBytes < 0 || c.MaxData < 0 || c.RewriteFree < 0
+	negativeAge := c.BufferAge < 0 || c.ScrubPeriod < 0
 	switch {
 	case c.Dir == "":
 		return c, errors.New("store: StateConfig.Dir is empty")
-	case c.BufferBytes < 0 || c.BufferAge < 0 || c.MaxData < 0 || c.RewriteFree < 0 || c.ScrubPeriod < 0:
+	case negativeSize || negativeAge:
 		return c, errors.New("store: sizes and ages of StateConfig must not be negative")
 	}
 	return c, nil
@@ -190,6 +193,7 @@ func OpenState(cfg StateConfig) (*State, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if kept, err := datadir.ClearIncoming(cfg.Dir); err != nil {
 		return nil, fmt.Errorf("remove unfinished state transfer: %w", err)
 	} else if kept {
@@ -202,6 +206,7 @@ func OpenState(cfg StateConfig) (*State, error) {
 	if err := os.RemoveAll(filepath.Join(cfg.Dir, datadir.ScratchDir)); err != nil {
 		return nil, fmt.Errorf("remove unfinished restore: %w", err)
 	}
+
 	file, m, members, err := statefile.Open(filepath.Join(cfg.Dir, datadir.StateFile), s.cfg.MaxData)
 	if err != nil {
 		return nil, err
@@ -216,6 +221,7 @@ func OpenState(cfg StateConfig) (*State, error) {
 		s.marker.Abandon()
 		return nil, fmt.Errorf("sync data directory: %w", err)
 	}
+
 	s.attach(file)
 	s.updateFileSize()
 	s.current.Store(&stateVersion{active: newMemtable(), meta: m, members: members, file: file})
@@ -228,6 +234,7 @@ func OpenState(cfg StateConfig) (*State, error) {
 	for _, path := range s.paths() {
 		cfg.Disk.WatchPath(path)
 	}
+
 	s.running.Go(s.runFlusher)
 	s.running.Go(s.runMarkerSync)
 	s.running.Go(s.runRewriter)
@@ -300,6 +307,7 @@ func (s *State) Close() error {
 	s.closed = true
 	s.progress.Notify()
 	s.mu.Unlock()
+
 	s.stop()
 	for _, path := range s.paths() {
 		s.cfg.Disk.UnwatchPath(path)
@@ -311,6 +319,7 @@ func (s *State) Close() error {
 	if s.readOnly {
 		return s.retireWithin(s.current.Load().file, retireLimit)
 	}
+
 	if s.transfers.receiving.TryLock() { // otherwise ReceiveTransfer cleans up
 		s.suspendIncoming()
 		s.transfers.receiving.Unlock()
@@ -320,11 +329,13 @@ func (s *State) Close() error {
 		s.transfers.rewriting.Unlock()
 	}
 	_ = os.Remove(filepath.Join(s.cfg.Dir, datadir.ScratchDir)) // empty unless a restore was interrupted
+
 	err := s.flushOnce()
 	s.flushing.Lock() // wait for a running swap
 	defer s.flushing.Unlock()
 	err = cmp.Or(err, s.retireWithin(s.current.Load().file, retireLimit))
 	err = cmp.Or(err, s.marker.Close(err == nil))
+
 	if errors.Is(err, command.ErrCorrupt) {
 		// The Raft log still has the changes that could not be flushed, and the next start handles
 		// the corruption.
@@ -587,6 +598,7 @@ func (s *State) publish(b *Batch) error {
 		s.mu.Unlock()
 		return command.ErrStopping
 	}
+
 	ver := s.current.Load()
 	size := b.top.bytes - b.base.active.bytes
 	if size > s.cfg.BufferBytes {
@@ -599,12 +611,14 @@ func (s *State) publish(b *Batch) error {
 	if first {
 		n.active.since = time.Now()
 	}
+
 	s.current.Store(n)
 	s.quotas = b.quotas.at(&n.meta)
 	if b.settings {
 		s.settingsChanges.Add(1)
 	}
 	s.mu.Unlock()
+
 	s.applied.advance(n.meta.Applied)
 	s.revised.advance(n.meta.Revision)
 	s.wakeWatches(b.top.history[b.own:])

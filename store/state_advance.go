@@ -30,6 +30,7 @@ func (b *Batch) AdvanceRevision(after uint64) (ok bool, err error) {
 	if max(after, from+jump) > maxJumpTarget {
 		return false, nil
 	}
+
 	rec, _, err := b.Get(schema.LockPauseKey)
 	if err != nil {
 		return false, err
@@ -48,6 +49,7 @@ func (b *Batch) AdvanceRevision(after uint64) (ok bool, err error) {
 	}); err != nil {
 		return false, err
 	}
+
 	if rec, _, err = b.Get(schema.RequiredJournalsKey); err != nil {
 		return false, err
 	}
@@ -55,10 +57,12 @@ func (b *Batch) AdvanceRevision(after uint64) (ok bool, err error) {
 	_ = json.Unmarshal(rec.Value, &required) // a missing or invalid setting names no journal
 	pause.Await(required)
 	pause.Until, pause.ExpireThrough, pause.Jumped = b.meta.Stamp+command.Stamp(pause.Length), from, b.meta.Stamp
+
 	_, now := b.Stamp()
 	b.meta.Forks = append(slices.Clone(b.meta.Forks), epochs.Fork{Epoch: b.Cluster().Epoch, Revision: from, Begins: from + jump, At: now.UTC(), Advanced: true})
 	b.meta.Revision = from + jump - 1 // Step increments it
 	b.SetCluster(b.Cluster())         // edges receive the forks with this record
+
 	// The lost history may have had the renewals that deleted these deadlines.
 	if err := b.dropSessionDeadlines(); err != nil {
 		return false, err

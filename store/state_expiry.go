@@ -113,7 +113,8 @@ func (b *Batch) Expires(key string) (time.Time, error) {
 // carryDeadline keeps or deletes the deadline of key after a write that does not start a TTL. l is the
 // key's previous change.
 func (b *Batch) carryDeadline(key string, l located, keep bool) {
-	if b.meta.Level < command.LevelExpiry || (l.change == nil && !l.stored.HasMore) || (keep && l.at.K != 0) {
+	cannotHaveTTL := b.meta.Level < command.LevelExpiry || (l.change == nil && !l.stored.HasMore)
+	if cannotHaveTTL || (keep && l.at.K != 0) {
 		return
 	}
 	if old, err := b.peek(key, l); b.fail(err) != nil || old.TTL == 0 {

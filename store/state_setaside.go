@@ -62,6 +62,7 @@ func (s *State) writeAside(ctx context.Context, after uint64, w *setaside.Writer
 		}
 		at.Revision = oldest
 	}
+
 	for more := true; more; {
 		if err := ctx.Err(); err != nil {
 			return err
@@ -77,6 +78,7 @@ func (s *State) writeAside(ctx context.Context, after uint64, w *setaside.Writer
 			return err
 		}
 	}
+
 	if w.Incomplete || unfilled {
 		if err := s.writeSkipped(ctx, after, w); !w.Skips(err) {
 			return err

@@ -107,6 +107,7 @@ func (s *State) backfill(ctx, waiting context.Context, open opener) error {
 		}
 		return s.clearFloor()
 	}
+
 	lineage, err := s.LineageAt(floor)
 	if err != nil {
 		return err
@@ -121,6 +122,7 @@ func (s *State) backfill(ctx, waiting context.Context, open opener) error {
 	if err := s.awaitCompaction(waiting, b.Dropped); err != nil {
 		return err
 	}
+
 	own, release := s.holdCompaction()
 	defer release()
 	old, m := s.durableFile()
@@ -133,12 +135,14 @@ func (s *State) backfill(ctx, waiting context.Context, open opener) error {
 	if err := s.checkRoom(s.fileBytes.Load()); err != nil {
 		return err
 	}
+
 	s.transfers.past = nil
 	b.From.Revision, b.From.Lineage = m.Revision, m.Lineage
 	b.Limiter = statefile.RateLimiter{Ctx: ctx, Rate: rewriteRate, Began: time.Now(), Unlimited: s.holds.isOverdue}
 	if err := s.rebuild(ctx, old, b, schema.Position{Rev: floor + 1}); err != nil {
 		return err
 	}
+
 	if b.From.Shared > 0 {
 		s.addWear(s.fileBytes.Load()) // once, however many transfers have extended this backfill
 	}

@@ -46,9 +46,12 @@ func (s *State) mayDeferBacklog() bool {
 	if worn := s.transfers.worn.Load(); worn != nil && time.Until(*worn) > wearCredit {
 		return false
 	}
-	return s.cfg.PresentFirst && s.cfg.MaxDelta == 0 && s.Revision() > 0 && len(s.Corruptions()) == 0 &&
-		(s.transfers.feeds.canWait.Load() || !s.FeedsJournal()) &&
-		s.transfers.noSpace.Load() == nil && s.checkRoom(2*s.fileBytes.Load()) == nil
+	eligible := s.cfg.PresentFirst && s.cfg.MaxDelta == 0 && s.Revision() > 0 && len(s.Corruptions()) == 0
+	if !eligible {
+		return false
+	}
+	journalsCanWait := s.transfers.feeds.canWait.Load() || !s.FeedsJournal()
+	return journalsCanWait && s.transfers.noSpace.Load() == nil && s.checkRoom(2*s.fileBytes.Load()) == nil
 }
 
 // BacklogBytes returns the size of the retained changes after a revision, or 0 if they cannot be read.

@@ -153,6 +153,7 @@ func (sp *spool) History(page []byte) error {
 	if sp.building != nil {
 		held = make([]schema.Change, 0, schema.CountChanges(page))
 	}
+
 	err := schema.EachChange(page, func(p schema.Position, enc []byte) error {
 		var c schema.Change
 		if err := c.Decode(p, enc, ""); err != nil {
@@ -170,6 +171,7 @@ func (sp *spool) History(page []byte) error {
 		case p != sp.next:
 			return command.ErrCorrupt.With("state transfer: got revision %d.%d, expected %d.%d", p.Rev, p.K, sp.next.Rev, sp.next.K)
 		}
+
 		bytesutil.WriteLarge(sp.sum, c.Body())
 		sp.next = schema.Position{Rev: p.Rev, K: p.K + 1}
 		at += int64(schema.ChangeHeadSize + len(enc))
@@ -182,6 +184,7 @@ func (sp *spool) History(page []byte) error {
 	if err != nil {
 		return err
 	}
+
 	sp.size += int64(len(page))
 	if sp.building != nil {
 		sp.building.in <- held // the changes now own the page
@@ -380,6 +383,7 @@ func (s *State) applyDelta(ctx context.Context, sp *spool, state *transfer.State
 		return err
 	}
 	defer s.flushing.Unlock()
+
 	ver := s.current.Load()
 	m, now := state.Meta, &ver.meta
 	own := revisionMark{now.Revision, now.Lineage}
@@ -410,6 +414,7 @@ func (s *State) applyDelta(ctx context.Context, sp *spool, state *transfer.State
 	if err := s.checkMarkerWrite(s.marker.SetIndex(m.Applied)); err != nil {
 		return err
 	}
+
 	s.mu.Lock()
 	old := s.current.Load()
 	n := &stateVersion{seq: old.seq + 1, active: mem, meta: m, members: state.Members, file: ver.file}
@@ -426,6 +431,7 @@ func (s *State) applyDelta(ctx context.Context, sp *spool, state *transfer.State
 	s.settingsChanges.Add(1)
 	s.progress.Notify()
 	s.mu.Unlock()
+
 	s.applied.advance(n.meta.Applied)
 	s.revised.advance(n.meta.Revision)
 	if !small {
@@ -497,6 +503,7 @@ func (s *State) writeDelta(file *statefile.File, sp *spool, own revisionMark, st
 		}
 		return err
 	}
+
 	// Collect as many pointers as memory allows and store them in key order, because neighboring
 	// keys share a page.
 	var piece []*schema.Change
@@ -512,6 +519,7 @@ func (s *State) writeDelta(file *statefile.File, sp *spool, own revisionMark, st
 		piece, size = nil, 0
 		return err
 	}
+
 	putKeys := func() error {
 		all := make([]statefile.KeyPointer, 0, len(newest))
 		for key, p := range newest {
@@ -526,6 +534,7 @@ func (s *State) writeDelta(file *statefile.File, sp *spool, own revisionMark, st
 		}
 		return nil
 	}
+
 	if err := sp.after(own, func(c *schema.Change) error {
 		piece = append(piece, c)
 		if size += len(c.Enc); size < statefile.FlushBytes && len(piece) < statefile.FlushChanges {
@@ -538,6 +547,7 @@ func (s *State) writeDelta(file *statefile.File, sp *spool, own revisionMark, st
 	}); err != nil {
 		return err
 	}
+
 	if err := putHistory(); err != nil {
 		return err
 	}

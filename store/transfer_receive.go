@@ -95,6 +95,7 @@ func (s *State) receiveFull(in *transfer.Reader, h *transfer.Header) error {
 	if err != nil {
 		return err
 	}
+
 	if !b.Next.Less(b.From.Received) {
 		_ = os.Remove(heldPath(s.cfg.Dir)) // the resume file has overtaken it
 	} else if held, err := os.Open(heldPath(s.cfg.Dir)); err == nil {
@@ -107,6 +108,7 @@ func (s *State) receiveFull(in *transfer.Reader, h *transfer.Header) error {
 		_, release := own.holdCompaction() // the new file keeps the same changes, so this at most doubles them
 		defer release()
 	}
+
 	b.Start()
 	state, err := s.receiveBody(in, h, b, h.Resumed)
 	if m, ok := errors.AsType[*transfer.PageMismatch](err); ok && h.Own && s.reduceOffer(m) {
@@ -119,6 +121,7 @@ func (s *State) receiveFull(in *transfer.Reader, h *transfer.Header) error {
 	if err == nil {
 		err = s.stage(b, &state.Meta)
 	}
+
 	switch {
 	case err == nil:
 		s.dropResumeFile()

@@ -29,6 +29,7 @@ func (s *State) Seed(ctx context.Context, dir string) (maxDelta int64, err error
 	case m.Revision == 0, ver.ahead, ver.file.Rewound, s.Err() != nil, len(s.Corruptions()) > 0:
 		return 0, errors.New("the state is incomplete")
 	}
+
 	h := &transfer.Header{Revision: m.Revision, Lineage: m.Lineage, Compaction: local, Floor: local.Floor}
 	b, err := statefile.NewBuilder(filepath.Join(dir, datadir.StateFile), h, s.cfg.MaxData)
 	if err != nil {
@@ -40,6 +41,7 @@ func (s *State) Seed(ctx context.Context, dir string) (maxDelta int64, err error
 		}
 		return s.view()
 	}}
+
 	b.Start()
 	if err = source.history(schema.Position{}, m.Revision); err == nil {
 		err = source.pointers("")
@@ -54,6 +56,7 @@ func (s *State) Seed(ctx context.Context, dir string) (maxDelta int64, err error
 		b.Discard()
 		return 0, err
 	}
+
 	if err := b.Close(); err != nil {
 		return 0, err
 	}

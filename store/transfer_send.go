@@ -113,6 +113,7 @@ func (c *transferSender) full() error {
 		c.own.Floor = 0 // this file has also dropped all records that the receiver has compacted
 	}
 	c.source.out = abridger{c.out, c.s.view, c.held, c.own}
+
 	from, key, stage := schema.Position{}, "", transfer.StageHistory
 	ver := c.s.current.Load()
 	anchor := transfer.State{Meta: ver.meta, Members: ver.members}
@@ -122,6 +123,7 @@ func (c *transferSender) full() error {
 	} else {
 		h.Revision, h.Lineage = anchor.Meta.Revision, anchor.Meta.Lineage
 	}
+
 	past := c.source.history
 	if c.kind == sendCurrent {
 		past = c.source.currentRecords
@@ -138,6 +140,7 @@ func (c *transferSender) full() error {
 		}
 		h.Floor, h.Shared, h.Compaction = h.Revision, c.shared, schema.Local{Target: oldest}
 	}
+
 	c.out.Header(h)
 	if stage == transfer.StageHistory {
 		if err := past(from, h.Revision); err != nil {
@@ -147,10 +150,13 @@ func (c *transferSender) full() error {
 	if c.kind == sendPast {
 		return c.out.End(transfer.State{}) // the requester keeps its own metadata
 	}
+
 	// Without pointer pages, nothing that has been sent refers to a revision after the anchor.
-	if c.resume == nil && c.kind == sendCurrent && !c.hasPointers() && h.Compaction.Target == anchor.Meta.Oldest && c.endsAt(&anchor.Meta) {
+	sentOnlyAnchor := c.resume == nil && c.kind == sendCurrent && !c.hasPointers()
+	if sentOnlyAnchor && h.Compaction.Target == anchor.Meta.Oldest && c.endsAt(&anchor.Meta) {
 		return c.out.End(anchor)
 	}
+
 	if stage != transfer.StageRounds {
 		if c.hasPointers() {
 			if err := c.source.pointers(key); err != nil {
@@ -172,7 +178,8 @@ func (c *transferSender) rounds(from schema.Position) error {
 			return err
 		}
 		sent = c.out.Records - sent
-		if time.Since(start) < finalRoundTime || round == maxTransferRounds || (round > 1 && sent > before/2) || c.endsAt(&ver.meta) {
+		notConverging := round == maxTransferRounds || (round > 1 && sent > before/2)
+		if time.Since(start) < finalRoundTime || notConverging || c.endsAt(&ver.meta) {
 			return c.out.End(transfer.State{Meta: ver.meta, Members: ver.members})
 		}
 		from, before = schema.Position{Rev: ver.meta.Revision + 1}, sent

@@ -163,6 +163,7 @@ func (p *File) readHeader() error {
 	if p.Size == 0 {
 		return errors.New("is empty")
 	}
+
 	m0, ok0, err := p.ReadMeta(0)
 	if err != nil {
 		return err
@@ -181,6 +182,7 @@ func (p *File) readHeader() error {
 	if err != nil {
 		return err
 	}
+
 	switch {
 	case ok0 && (!ok1 || m0.TxID > m1.TxID):
 		p.Meta = m0
@@ -221,8 +223,9 @@ func ParseMeta(page []byte) (m Meta, ok bool) {
 		TxID:     ByteOrder.Uint64(meta[48:]),
 		Sum:      ByteOrder.Uint64(meta[56:]),
 	}
-	return m, ByteOrder.Uint32(meta) == Magic && ByteOrder.Uint32(meta[4:]) == Version && m.Sum == sum.Sum64() &&
-		m.PageSize >= 1<<10 && m.Pages >= 2 && m.Pages < 1<<48
+	intact := ByteOrder.Uint32(meta) == Magic && ByteOrder.Uint32(meta[4:]) == Version && m.Sum == sum.Sum64()
+	plausible := m.PageSize >= 1<<10 && m.Pages >= 2 && m.Pages < 1<<48
+	return m, intact && plausible
 }
 
 // ErrPage reports a malformed page.

@@ -135,7 +135,9 @@ func (p *File) verifyTree(root uint64, used map[uint64]bool, depth int) error {
 		}
 		for i := range n.Count {
 			e, err := n.Element(i)
-			if c := bytes.Compare(low, e.Key); err != nil || c > 0 || (c == 0 && i > 0) || (high != nil && bytes.Compare(e.Key, high) >= 0) {
+			c := bytes.Compare(low, e.Key)
+			outOfOrder := c > 0 || (c == 0 && i > 0)
+			if err != nil || outOfOrder || (high != nil && bytes.Compare(e.Key, high) >= 0) {
 				return ErrPage
 			}
 			low = e.Key

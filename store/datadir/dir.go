@@ -155,6 +155,7 @@ func Open(path string, id Identity, log hclog.Logger) (*Dir, error) {
 	if log == nil {
 		log = hclog.NewNullLogger()
 	}
+
 	found, ok, err := Inspect(path)
 	if err != nil {
 		return nil, err
@@ -162,6 +163,7 @@ func Open(path string, id Identity, log hclog.Logger) (*Dir, error) {
 	if err := sameNode(path, found, ok, id); err != nil {
 		return nil, err
 	}
+
 	if err := makeDir(path); err != nil {
 		return nil, &Error{Path: path, Cause: "cannot be created", Remedy: "choose another --data-dir", Err: err}
 	}
@@ -176,6 +178,7 @@ func Open(path string, id Identity, log hclog.Logger) (*Dir, error) {
 		_ = unlockDir(path, lock)
 		return nil, &Error{Path: path, Cause: "cannot be synced or reread from disk", Remedy: syncRemedy(err), Err: err}
 	}
+
 	// Inspect again, because another process could have changed the directory before we locked it.
 	found, ok, err = Inspect(path)
 	if err == nil {
@@ -188,6 +191,7 @@ func Open(path string, id Identity, log hclog.Logger) (*Dir, error) {
 	if ok {
 		id = found
 	}
+
 	d := &Dir{path: path, log: log.Named("store"), lock: lock, id: id, SegmentBytes: raftlog.SegmentBytes}
 	d.disk = disk.New(path, d.log, func() { markUnsynced(path) })
 	if ok && id.Edge {
@@ -197,6 +201,7 @@ func Open(path string, id Identity, log hclog.Logger) (*Dir, error) {
 		d.setLocked(id) // an edge must start even if its disk is full; see CountStart
 		return d, nil
 	}
+
 	id.Starts++
 	err = d.writeLocked(id)
 	if disk.Full(err) && os.Remove(filepath.Join(path, disk.BallastName)) == nil {

@@ -20,6 +20,7 @@ func Create(path string, id *Identity, fill func() error) (err error) {
 	if err := mayCreate(path); err != nil {
 		return err
 	}
+
 	if err := makeDir(path); err != nil {
 		return &Error{Path: path, Cause: "cannot be created", Remedy: "choose another --data-dir", Err: err}
 	}
@@ -28,10 +29,12 @@ func Create(path string, id *Identity, fill func() error) (err error) {
 		return err
 	}
 	defer func() { _ = unlockDir(path, lock) }()
+
 	// Check again, because another process could have changed the directory before we locked it.
 	if err := mayCreate(path); err != nil {
 		return err
 	}
+
 	flag := filepath.Join(path, RestoringFile)
 	defer func() {
 		if err != nil && removeRestored(path) == nil {
@@ -45,6 +48,7 @@ func Create(path string, id *Identity, fill func() error) (err error) {
 	if err := removeRestored(path); err != nil { // this also makes the flag durable
 		return err
 	}
+
 	if err := fill(); err != nil {
 		return err
 	}
@@ -52,6 +56,7 @@ func Create(path string, id *Identity, fill func() error) (err error) {
 	if err := writeIdentity(path, *id, func(string) error { return nil }); err != nil {
 		return err
 	}
+
 	if err := os.Remove(flag); err != nil {
 		return err
 	}

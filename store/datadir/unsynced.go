@@ -154,7 +154,8 @@ func eachFile(path string, do func(name string) error) error {
 // call on the open file that is not permitted, as under a system call filter, is another matter.
 func inaccessible(err error) bool {
 	e, ok := errors.AsType[*fs.PathError](err)
-	return ok && (e.Op == "open" || e.Op == "stat") && (errors.Is(e, fs.ErrPermission) || errors.Is(e, fs.ErrNotExist))
+	lookupFailed := ok && (e.Op == "open" || e.Op == "stat")
+	return lookupFailed && (errors.Is(e, fs.ErrPermission) || errors.Is(e, fs.ErrNotExist))
 }
 
 // syncRemedy returns the advice for an error of syncOrReload.

@@ -102,7 +102,9 @@ func (l *Loss) Compacted() (revision uint64, err error) {
 		return 0, nil
 	}
 	err = l.theirs.each(func(theirs command.Change) error {
-		if at := theirs.At.Revision; revision > 0 || theirs.Deleted || at > oldest || (l.exact && at > l.Common) {
+		at := theirs.At.Revision
+		tooNew := at > oldest || (l.exact && at > l.Common)
+		if revision > 0 || theirs.Deleted || tooNew {
 			return nil
 		}
 		own, err := l.own.get(theirs.Record.Key, l.own.head.Revision)

@@ -51,6 +51,7 @@ func (r *Replica) open() error {
 	if err := os.MkdirAll(r.dir, 0o700); err != nil {
 		return err
 	}
+
 	r.loadDeletedTokens()
 	r.settings = readSettings(r.path(settingsName))
 	spare := readSpare(r.path(spareName), r.settings.catalog)
@@ -61,6 +62,7 @@ func (r *Replica) open() error {
 			return err
 		}
 	}
+
 	var corruption error
 	if errors.Is(cause, command.ErrCorrupt) {
 		corruption, cause = cause, nil
@@ -70,6 +72,7 @@ func (r *Replica) open() error {
 		cause = cmp.Or(cause, removeFiles(r.path(workName)))
 	}
 	r.setDiskError(cmp.Or(cause, checkDisk(r.dir)))
+
 	r.headFile = headFile{path: r.path(headName)}
 	p, ok := r.headFile.read()
 	r.headAtOpen = p.head
@@ -83,6 +86,7 @@ func (r *Replica) open() error {
 	}
 	r.certified.Store(s.meta.certified)
 	r.current.Store(s)
+
 	recorded, incomplete := r.openUnstored() // revocations need the space more than the spare copies do
 	if spare.hasLaterCatalog(s) {
 		r.setInMemory(s.Head.WithCatalogOf(spare.meta.head), spare.catalog.DiffFrom(s.Catalog))
@@ -94,6 +98,7 @@ func (r *Replica) open() error {
 	if corruption != nil {
 		s.reader.file.note(corruption)
 	}
+
 	r.applyUnstored(recorded, incomplete, spare)
 	r.resumeWork()
 	return nil

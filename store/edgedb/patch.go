@@ -92,6 +92,7 @@ func (r *Replica) Patch(head Head, fetch func(command.Versions) ([]command.Chang
 	if err != nil {
 		return err
 	}
+
 	intact := map[version]*command.Change{} // nil for a version that is withdrawn or compacted
 	for _, v := range corrupt {
 		if !view.s.Held.Covers(v.key) {
@@ -106,6 +107,7 @@ func (r *Replica) Patch(head Head, fetch func(command.Versions) ([]command.Chang
 			intact[v] = &changes[0]
 		}
 	}
+
 	return r.write(func(s *snapshot) (err error) {
 		f := s.reader.file
 		if f.db == nil {
@@ -114,6 +116,7 @@ func (r *Replica) Patch(head Head, fetch func(command.Versions) ([]command.Chang
 			}
 			defer f.release()
 		}
+
 		before := *s
 		if before.reader, err = f.read(); err != nil {
 			return err
@@ -122,6 +125,7 @@ func (r *Replica) Patch(head Head, fetch func(command.Versions) ([]command.Chang
 		if now, err := before.reader.corruptVersions(s.meta.totals); err != nil || before.reader.commit != s.reader.commit || !slices.Equal(now, corrupt) {
 			return errUnpatchable
 		}
+
 		rd, m, err := r.commitTo(&before, func(w *writer, m *meta) error {
 			m.head, m.generation = head, s.Generation+1
 			c := w.committed.versions()
@@ -140,6 +144,7 @@ func (r *Replica) Patch(head Head, fetch func(command.Versions) ([]command.Chang
 		if err != nil {
 			return err
 		}
+
 		if f != s.reader.file {
 			f.log = r.log
 		}

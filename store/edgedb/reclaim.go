@@ -91,7 +91,8 @@ func (r *Replica) deleteUnused(n int) error {
 	rd, m, err := r.commit(func(w *writer, m *meta) error {
 		c, left := w.committed.versions(), n
 		for _, sel := range (command.Subset{""}).Except(m.held) {
-			for c.seek(sel.From, newest); c.ok && (sel.To == "" || c.key < sel.To) && left > 0 && !w.isFull(); c.next() {
+			inRange := func() bool { return c.ok && (sel.To == "" || c.key < sel.To) }
+			for c.seek(sel.From, newest); inRange() && left > 0 && !w.isFull(); c.next() {
 				w.deleteIndexed(c.version)
 				left--
 			}

@@ -97,7 +97,8 @@ func (v *View) checkAhead(prefix, after string, rev uint64, values bool) error {
 			to = version{key: end, at: newest}.encode()
 		}
 		for i, _ := slices.BinarySearch(r.lostKeys, from); i < len(r.lostKeys) && strings.HasPrefix(r.lostKeys[i], part); i++ {
-			if c.seek(r.lostKeys[i], command.EndOf(rev)) && c.records.lost && (c.records.value == nil || (values && !c.deleted)) {
+			lost := c.seek(r.lostKeys[i], command.EndOf(rev)) && c.records.lost
+			if lost && (c.records.value == nil || (values && !c.deleted)) {
 				return c.records.corruptBody()
 			}
 		}

@@ -47,7 +47,8 @@ func rescueNewest(t *tree, spare *spare) (*rescued, error) {
 	for _, commit := range commits {
 		t.pageSize = uint64(commit.PageSize)
 		res, err := rescue(t, commit, spare, slices.Contains(unlisted, commit))
-		if listed == 1 && errors.Is(err, errInconsistent) && res.meta.commit == 0 && len(res.remains.gaps) == 0 && !slices.Contains(unlisted, commit) {
+		onlyListed := listed == 1 && !slices.Contains(unlisted, commit)
+		if onlyListed && errors.Is(err, errInconsistent) && res.meta.commit == 0 && len(res.remains.gaps) == 0 {
 			if first := rescueFirst(t); first != nil {
 				return first, nil
 			}
@@ -123,7 +124,9 @@ func usable(found []foundRecord, orphans bool) (records []record, missing gaps) 
 	var last []byte
 	open := found[0].gapAfter
 	for _, r := range found[1:] {
-		if (!r.intact && r.key[0] != tableVersions) || (r.orphan && !orphans && r.key[0] == tableCatalog) {
+		corrupt := !r.intact && r.key[0] != tableVersions
+		unwantedOrphan := r.orphan && !orphans && r.key[0] == tableCatalog
+		if corrupt || unwantedOrphan {
 			open = true
 			continue
 		}
@@ -235,6 +238,7 @@ func (res *rescued) reconcileVersions(found []foundRecord) error {
 	var added []record
 	var count uint64
 	res.indexIsWhole = uint64(len(indexed)) == m.totals.versions && !namesCompacted(indexed, m.compacted)
+
 	for i := range r.records {
 		rec := &r.records[i]
 		var v version
@@ -244,6 +248,7 @@ func (res *rescued) reconcileVersions(found []foundRecord) error {
 		if v.at.Revision > max(m.head.Revision, m.staged.Revision) {
 			return errInconsistent
 		}
+
 		count++
 		key := indexKey(v.at)
 		if _, ok := r.search(key); !ok {
@@ -261,6 +266,7 @@ func (res *rescued) reconcileVersions(found []foundRecord) error {
 			res.lostVersions++
 		}
 	}
+
 	for at, key := range indexed {
 		lost := version{key: key, at: at}.encode()
 		added = append(added, record{key: lost})
@@ -268,12 +274,14 @@ func (res *rescued) reconcileVersions(found []foundRecord) error {
 		count++
 		res.lostVersions++
 	}
+
 	switch {
 	case count == m.totals.versions:
 		r.gaps = nil
 	case count > m.totals.versions || !r.gaps.touch(tableIndex) || !r.gaps.touch(tableVersions):
 		return errInconsistent
 	}
+
 	r.records = append(r.records, added...)
 	slices.SortFunc(r.records, func(a, b record) int { return bytes.Compare(a.key, b.key) })
 	for _, rec := range r.records {

@@ -59,8 +59,8 @@ func spareOf(s *snapshot, certified int64) *spare {
 // hasLaterCatalog reports whether p, which may be nil, has the whole catalog of a commit after s, which
 // the file has lost.
 func (p *spare) hasLaterCatalog(s *snapshot) bool {
-	return p != nil && p.meta.commit != s.meta.commit && p.meta.generation == s.meta.generation &&
-		p.meta.head.CatalogRevision > s.Head.CatalogRevision && p.catalog.Digest() == p.digest
+	otherCommit := p != nil && p.meta.commit != s.meta.commit && p.meta.generation == s.meta.generation
+	return otherCommit && p.meta.head.CatalogRevision > s.Head.CatalogRevision && p.catalog.Digest() == p.digest
 }
 
 // newestIndexed returns copies of the last entries of the index, until their size exceeds limit or

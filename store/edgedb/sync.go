@@ -215,6 +215,7 @@ func (r *Replica) adopt(s *snapshot, head Head, held command.Subset) (*snapshot,
 	}); err != nil {
 		return nil, err
 	}
+
 	keys := s.meta.keys
 	if withdrawn || ahead {
 		rewritten := meta{
@@ -229,6 +230,7 @@ func (r *Replica) adopt(s *snapshot, head Head, held command.Subset) (*snapshot,
 		if ahead || !disk.Full(err) {
 			return next, err
 		}
+
 		c := s.reader.versions()
 		for _, sel := range s.Held.Except(held) {
 			sel.Revision = head.Revision
@@ -243,6 +245,7 @@ func (r *Replica) adopt(s *snapshot, head Head, held command.Subset) (*snapshot,
 			return nil, c.err()
 		}
 	}
+
 	rd, m, err := r.commit(func(_ *writer, m *meta) error {
 		m.head, m.held, m.generation = head, held, s.Generation+1
 		if withdrawn {

@@ -126,7 +126,10 @@ func (r *Replica) openUnstored() (u *unstored, incomplete bool) {
 func (r *Replica) applyUnstored(u *unstored, incomplete bool, spare *spare) {
 	s := r.current.Load()
 	head, c := s.Head, s.Catalog
-	if u != nil && u.commit != 0 && (u.commit == s.meta.commit || (spare != nil && u.commit == spare.meta.commit && u.base == c.Digest())) {
+	hasCommit := u != nil && u.commit != 0
+	followsCurrent := hasCommit && u.commit == s.meta.commit
+	followsSpare := hasCommit && spare != nil && u.commit == spare.meta.commit && u.base == c.Digest()
+	if followsCurrent || followsSpare {
 		if u.base != c.Digest() { // more entries may have been lost since
 			u.diff.Delete = slices.DeleteFunc(u.diff.Delete, func(name string) bool { return name == EntryLost })
 		}
@@ -143,7 +146,9 @@ func (r *Replica) applyUnstored(u *unstored, incomplete bool, spare *spare) {
 // repairUnstored repeats a write that has failed. It also creates a missing file, and overwrites a corrupt one
 // once the next restart need not warn of it. The caller holds writing.
 func (r *Replica) repairUnstored() {
-	if (r.stored != nil && r.cannotRecordRevocations.Load()) || (r.stored == nil && r.unstoredNeedsRepair && !r.mayHaveLostRevocations.Load()) {
+	writeFailed := r.stored != nil && r.cannotRecordRevocations.Load()
+	repairDue := r.stored == nil && r.unstoredNeedsRepair && !r.mayHaveLostRevocations.Load()
+	if writeFailed || repairDue {
 		r.saveUnstored()
 	}
 }

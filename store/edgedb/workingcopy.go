@@ -111,7 +111,8 @@ func (r *Replica) loadWork() error {
 // to next's generation. It returns false if the file must be removed instead.
 func (r *Replica) keepDownload(next *snapshot) bool {
 	w := r.work
-	if w == nil || w.file.firstCorruption() != nil || !w.stillWanted(next) || next.Held.Includes(w.wanted) || !next.Held.Includes(r.current.Load().Held) {
+	useless := w == nil || w.file.firstCorruption() != nil || !w.stillWanted(next)
+	if useless || next.Held.Includes(w.wanted) || !next.Held.Includes(r.current.Load().Held) {
 		return false
 	}
 	for _, held := range next.Held.Except(nil) {

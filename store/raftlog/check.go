@@ -188,6 +188,7 @@ func (c *logChecker) wal() {
 		c.failed(WALDir, err)
 		return
 	}
+
 	tableName := filepath.Join(WALDir, metadb.FileName)
 	db := c.openToCheck(tableName)
 	if db == nil {
@@ -198,6 +199,7 @@ func (c *logChecker) wal() {
 		c.failed(tableName, err)
 		return
 	}
+
 	table, err := readSegmentTable(dir)
 	if err != nil {
 		c.failed(tableName, err)
@@ -210,6 +212,7 @@ func (c *logChecker) wal() {
 		c.failed(tableName, errors.New("its list of segments is corrupt"))
 		return
 	}
+
 	files := segment.NewFiler(dir, readOnlyFS{walfs.New()})
 	for i, s := range state.Segments {
 		if s.SealTime.IsZero() != (i == len(state.Segments)-1) {

@@ -165,8 +165,8 @@ func (c *Config) verifyLog(src logBackend, to string, first, last uint64) error 
 }
 
 func sameEntry(a, b *raft.Log) bool {
-	return a.Index == b.Index && a.Term == b.Term && a.Type == b.Type && a.AppendedAt.Equal(b.AppendedAt) &&
-		bytes.Equal(a.Data, b.Data) && bytes.Equal(a.Extensions, b.Extensions)
+	sameHeader := a.Index == b.Index && a.Term == b.Term && a.Type == b.Type && a.AppendedAt.Equal(b.AppendedAt)
+	return sameHeader && bytes.Equal(a.Data, b.Data) && bytes.Equal(a.Extensions, b.Extensions)
 }
 
 // remove durably deletes the log of the given kind, which must not be the current one.

@@ -57,6 +57,7 @@ func openBolt(path string, begin func(*raftboltdb.BoltStore) error) (*raftboltdb
 		})
 		return s, err
 	}
+
 	if _, err := os.Stat(path); err == nil {
 		if err := errors.Join(boltfile.Verify(path), boltfile.CheckMetas(path)); err != nil {
 			return nil, err
@@ -65,6 +66,7 @@ func openBolt(path string, begin func(*raftboltdb.BoltStore) error) (*raftboltdb
 	} else if !errors.Is(err, os.ErrNotExist) {
 		return nil, err
 	}
+
 	tmp := path + ".tmp"
 	if err := os.Remove(tmp); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, err
@@ -76,6 +78,7 @@ func openBolt(path string, begin func(*raftboltdb.BoltStore) error) (*raftboltdb
 	if err := errors.Join(begin(s), s.Close()); err != nil {
 		return nil, err
 	}
+
 	if err := os.Rename(tmp, path); err != nil {
 		return nil, err
 	}

@@ -221,6 +221,7 @@ func (m *walMeta) Load(dir string) (types.PersistentState, error) {
 	if !last.SealTime.IsZero() {
 		return state, nil
 	}
+
 	tail, err := m.files.RecoverTail(*last)
 	if errors.Is(err, fs.ErrNotExist) {
 		return state, nil // raft-wal creates it
@@ -233,6 +234,7 @@ func (m *walMeta) Load(dir string) (types.PersistentState, error) {
 		m.files.tail, m.files.tailID = tail, last.ID
 		return state, err
 	}
+
 	defer tail.Close()
 	fi, err := os.Stat(filepath.Join(dir, segment.FileName(*last)))
 	if err != nil {
@@ -250,6 +252,7 @@ func (m *walMeta) Load(dir string) (types.PersistentState, error) {
 	if err := m.files.copySegment(longer, tail); err != nil {
 		return state, fmt.Errorf("repair full segment: %w", err)
 	}
+
 	state.NextSegmentID++
 	*last = longer
 	return state, m.CommitState(state)

@@ -64,8 +64,9 @@ func Restorable(key string) bool {
 // derive from it which keys are ephemeral, which locks must pause, which writes must wait for journals, and
 // whether the data was protected by TLS and encrypted backups.
 func InformsRestore(key string) bool {
-	return Restorable(key) || strings.HasPrefix(key, schema.SpaceSessions) || key == schema.LockPauseKey ||
-		key == schema.RequiredJournalsKey || key == tlsSettingKey || key == backupKey
+	showsWaits := key == schema.LockPauseKey || key == schema.RequiredJournalsKey
+	showsProtection := key == tlsSettingKey || key == backupKey
+	return Restorable(key) || strings.HasPrefix(key, schema.SpaceSessions) || showsWaits || showsProtection
 }
 
 // replacedByRestore reports whether the snapshot file alone determines a record.
@@ -170,6 +171,7 @@ func Merge(
 			return command.ErrCommandLevel.With("the snapshot file has settings for many sites, such as site labels or {site}, which require protocol version %d, but a member supports only version %d",
 				command.LevelFleets, level)
 		}
+
 		p, err := preserve(s)
 		if err != nil {
 			return err
@@ -178,6 +180,7 @@ func Merge(
 			return err
 		}
 		p.addACLMode(&a.totals, a.info.Cluster != p.cluster)
+
 		ahead := a.info.Cluster != p.cluster || a.info.Reached() > p.revision // no jump has passed the file's history
 		foreign := ahead || s.HasLost(&a.info)
 		if s.Level() >= command.LevelFleets { // an older leader would leave the pause for a later one to start
@@ -195,11 +198,13 @@ func Merge(
 		if foreign && a.totals.encrypted {
 			p.addWasEncrypted()
 		}
+
 		for _, rec := range p.tokens {
 			if !a.totals.hasTokens && !a.totals.uses[rec.Key] {
 				p.records = append(p.records, rec)
 			}
 		}
+
 		if !a.totals.changed && len(p.records) == 0 && !p.jumps {
 			return use(a.file, func() [sha256.Size]byte { return a.sum }, p.held)
 		}
@@ -234,12 +239,14 @@ func preserve(s State) (p preservedState, err error) {
 		return p, err
 	}
 	defer v.Close()
+
 	var keys []string
 	p.revision, p.held = v.Revision(), command.SessionLocks{Applied: v.Applied(), Keys: map[string]command.Record{}}
 	p.cluster, p.home = v.Cluster().ID, v.Cluster().HomeSite
 	if p.pause, err = LockPause(v); err != nil {
 		return p, err
 	}
+
 	if err := v.Scan(schema.SpaceSessions, "", func(rec command.Record) bool {
 		p.add(rec)
 		p.held.Sessions = append(p.held.Sessions, strings.Clone(rec.Key[len(schema.SpaceSessions):]))
@@ -247,6 +254,7 @@ func preserve(s State) (p preservedState, err error) {
 	}); err != nil {
 		return p, err
 	}
+
 	if err := v.ScanKeys(schema.SpaceHolds, "", func(name string, _ uint64) bool {
 		_, key, _ := strings.Cut(strings.Clone(name[len(schema.SpaceHolds):]), "/")
 		keys = append(keys, key)
@@ -261,12 +269,14 @@ func preserve(s State) (p preservedState, err error) {
 		}
 		p.held.Keys[key] = p.add(rec)
 	}
+
 	if p.semaphores, err = Semaphores(v, p.held.Keys); err != nil {
 		return p, err
 	}
 	for _, key := range slices.Sorted(maps.Keys(p.semaphores)) {
 		p.add(p.semaphores[key])
 	}
+
 	for _, setting := range command.PreservedSettings() {
 		key := schema.SpaceSettings + setting.Name
 		if setting.IsPrefix {
@@ -279,6 +289,7 @@ func preserve(s State) (p preservedState, err error) {
 			return p, err
 		}
 	}
+
 	err = v.Scan(spaceTokens, "", func(rec command.Record) bool {
 		if rec.Key != aclModeKey {
 			p.tokens = append(p.tokens, schema.CloneRecord(rec))
@@ -307,6 +318,7 @@ func (p *preservedState) merge(ctx context.Context, a *spooledSnapshot, out io.W
 	if len(p.records) > 0 {
 		info.Revision = max(info.Revision, p.revision) + 1
 	}
+
 	present := func(fn func(schema.Position, *command.Record) error) error {
 		for k := range p.records {
 			if err := fn(schema.Position{Rev: info.Revision, K: uint32(k)}, &p.records[k]); err != nil {
@@ -315,6 +327,7 @@ func (p *preservedState) merge(ctx context.Context, a *spooledSnapshot, out io.W
 		}
 		return nil
 	}
+
 	all := func(fn func(schema.Position, *command.Record) error) error {
 		if _, err := a.file.Seek(0, io.SeekStart); err != nil {
 			return err
@@ -333,6 +346,7 @@ func (p *preservedState) merge(ctx context.Context, a *spooledSnapshot, out io.W
 		}
 		return present(fn)
 	}
+
 	t, uncounted := snapfile.Totals{Info: info}, all
 	if len(p.held.Keys) == 0 {
 		kept := &a.totals

@@ -113,6 +113,7 @@ func (d *Rebuild) CopyRecords(scratch string, put func(schema.Position, *command
 		d.last = at
 		return put(at, rec)
 	}
+
 	replaced, err := snapfile.NewReplacedSet(disk.Scratch{Dir: scratch}, func(add func(command.Position) error) error {
 		if d.from.Replaced == nil {
 			return nil
@@ -123,6 +124,7 @@ func (d *Rebuild) CopyRecords(scratch string, put func(schema.Position, *command
 		return err
 	}
 	defer replaced.Close()
+
 	take := replaced.Skip(d.record)
 	info, err := d.from.Replay(func(c *command.Change) error {
 		if c.Deleted {
@@ -133,6 +135,7 @@ func (d *Rebuild) CopyRecords(scratch string, put func(schema.Position, *command
 	if err == nil && d.to.Check != nil {
 		err = d.to.Check(info)
 	}
+
 	r := &d.Result
 	r.Format, r.Cluster, r.Datacenter, r.Revision, r.Wall = info.Format, info.Cluster, info.Datacenter, info.Revision, info.Wall
 	r.NewCluster.Datacenter = cmp.Or(d.to.Datacenter, r.Datacenter, defaultDatacenter)
@@ -143,6 +146,7 @@ func (d *Rebuild) CopyRecords(scratch string, put func(schema.Position, *command
 	if r.Mirrored == nil {
 		r.Mirrored = info.Mirrored
 	}
+
 	d.locks.inherit(info.Locks)
 	pause := d.locks.Pause
 	recovery.PauseFor(recovery.Evidence{Strict: d.to.PauseLocks}).AddTo(&pause) // even without sessions, because the first ones may have been lost
@@ -152,6 +156,7 @@ func (d *Rebuild) CopyRecords(scratch string, put func(schema.Position, *command
 	r.LocksWithheld = len(pause.Keys) > 0
 	r.LockPause, pause.Cluster, pause.Until = pause.Length, r.NewCluster.ID, d.Origin.Stamp+command.Stamp(pause.Length)
 	pause.Jumped = d.Origin.Stamp
+
 	if r.HasTokens && !d.hasMode {
 		if err := d.appendRecord(command.Record{Key: aclModeKey, Value: unrecordedACLMode(), CreateRevision: 1}); err != nil {
 			return err
@@ -175,6 +180,7 @@ func (d *Rebuild) record(at schema.Position, rec *command.Record) error {
 	if err := snapfile.CheckRecord(at, rec); err != nil {
 		return err
 	}
+
 	r := &d.Result
 	d.hasMode = d.hasMode || rec.Key == aclModeKey
 	d.locks.Observe(rec)
@@ -184,6 +190,7 @@ func (d *Rebuild) record(at schema.Position, rec *command.Record) error {
 		r.Ephemeral++
 		return nil
 	}
+
 	if rec.Key == backupKey {
 		r.Recipients = backupRecipients(rec.Value)
 	}
@@ -192,6 +199,7 @@ func (d *Rebuild) record(at schema.Position, rec *command.Record) error {
 			return command.ErrSnapshotFile.With("its list of required journals is invalid: %v", err)
 		}
 	}
+
 	if name, ok := strings.CutPrefix(rec.Key, schema.SpaceSettings); ok {
 		survives := command.RulesOfSetting(name).SurvivesRebuild(rec.Value)
 		inherited := d.to.Succeed && rec.Key != schema.LockPauseKey
@@ -203,6 +211,7 @@ func (d *Rebuild) record(at schema.Position, rec *command.Record) error {
 	} else if !Restorable(rec.Key) {
 		return nil
 	}
+
 	r.Count(rec)
 	if r.Records()%progressRecords == 0 {
 		if d.to.Progress != nil {

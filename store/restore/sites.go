@@ -36,7 +36,8 @@ func AddedSiteSettings(present, inSnapshot map[string]string) (added []string, e
 			continue
 		}
 		for _, pattern := range policies {
-			if !pattern.Unrestricted && (!policy.ReadOnly || len(pattern.Prefixes) > 0 || pattern.NoKeys) && mayOverride(policy, pattern) {
+			mayBeStricter := !pattern.Unrestricted && (!policy.ReadOnly || len(pattern.Prefixes) > 0 || pattern.NoKeys)
+			if mayBeStricter && mayOverride(policy, pattern) {
 				return nil, command.ErrSnapshotFile.With("its site policy %q (%s) would override the cluster's policy %q (%s): "+
 					"first run 'holdfast sites set' for %[1]q, or 'holdfast sites unset' for %[3]q",
 					policy.Site, policy.Describe(""), pattern.Site, pattern.Describe(""))
@@ -85,11 +86,13 @@ func (p *preservedState) addSiteSettings(records []command.Record, members []com
 		}
 		return byName
 	}
+
 	present, inSnapshot := values(p.records), values(records)
 	names, err := AddedSiteSettings(present, inSnapshot)
 	if err != nil || len(names) == 0 {
 		return err
 	}
+
 	added, level, what := map[string]string{}, uint32(command.LevelSites), "lockouts, join token records or site policies"
 	for _, name := range names {
 		if !hasMembersName(members, name, inSnapshot[name]) {
@@ -102,6 +105,7 @@ func (p *preservedState) addSiteSettings(records []command.Record, members []com
 			level, what = command.LevelEdges, "edges or site policies with prefixes"
 		}
 	}
+
 	for _, m := range members {
 		if m.Level < level {
 			return fmt.Errorf("the snapshot file has %s: %w", what,
@@ -111,6 +115,7 @@ func (p *preservedState) addSiteSettings(records []command.Record, members []com
 	if err := checkAddedSubsets(present, added, p.home, members); err != nil {
 		return err
 	}
+
 	for _, rec := range records {
 		if _, found := added[rec.Key[len(schema.SpaceSettings):]]; found {
 			p.add(rec)

@@ -71,11 +71,13 @@ func Create(dir, path string, after uint64, fill func(*Writer) error) (a Summary
 	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
 		return a, fmt.Errorf("set changes aside: %s already exists", path)
 	}
+
 	// Each attempt uses a new name, so remove the partial files of attempts that were killed.
 	stale, _ := fs.Glob(os.DirFS(dir), datadir.AsidePrefix+"*.part") // the pattern is valid
 	for _, name := range stale {
 		_ = os.Remove(filepath.Join(dir, name))
 	}
+
 	part := path + ".part"
 	f, err := nofollow.OpenFile(part, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, datadir.FileMode)
 	if err != nil {
@@ -88,6 +90,7 @@ func Create(dir, path string, after uint64, fill func(*Writer) error) (a Summary
 			err = fmt.Errorf("set changes aside: %w", err)
 		}
 	}()
+
 	// An After of 0 would mean unknown. No key changes at revision 1.
 	id, _ := datadir.ReadIdentity(dir) // the changes must be saved even if their cluster is unknown
 	w := &Writer{out: bufio.NewWriterSize(f, 1<<20), cluster: command.ShortID(id.ClusterID), after: max(after, 1), keys: map[string]command.Position{}}
@@ -98,6 +101,7 @@ func Create(dir, path string, after uint64, fill func(*Writer) error) (a Summary
 	if !w.HasFile() {
 		return w.Summary, nil
 	}
+
 	if w.last == nil { // all lost changes may have been deletes
 		w.last = &Change{Revision: w.Compacted, Op: NoChange, After: w.after, Cluster: w.cluster}
 	}
@@ -105,6 +109,7 @@ func Create(dir, path string, after uint64, fill func(*Writer) error) (a Summary
 	if !w.Incomplete {
 		w.last.Compacted = w.Compacted
 	}
+
 	if err := cmp.Or(w.writeLast(), w.out.Flush()); err != nil {
 		return a, err
 	}

@@ -206,6 +206,7 @@ func (a *decoder) readState(file io.Reader, size int64) error {
 	case a.meta.Size != size:
 		return command.ErrSnapshotFile.With("%s has %d bytes, not %d as %s says", stateFile, size, a.meta.Size, metaFile)
 	}
+
 	kind, body, err := a.item(r)
 	if err != nil {
 		return err
@@ -222,6 +223,7 @@ func (a *decoder) readState(file io.Reader, size int64) error {
 	if a.to.times != nil {
 		a.to.times(head.WriteTimes)
 	}
+
 	if a.info.Format < Format || a.info.Format > FleetsFormat {
 		return command.ErrSnapshotFile.With("it has format %d, but this version reads formats up to %d", a.info.Format, FleetsFormat)
 	}
@@ -234,6 +236,7 @@ func (a *decoder) readState(file io.Reader, size int64) error {
 			return a.visitErr
 		}
 	}
+
 	var found Info
 	var sessions Sessions
 	var last, at schema.Position
@@ -256,6 +259,7 @@ func (a *decoder) readState(file io.Reader, size int64) error {
 			if rec.TTL != 0 && a.info.Format < ExpiryFormat {
 				return command.ErrSnapshotFile.With("key %q has a TTL, which format %d does not allow", rec.Key, a.info.Format)
 			}
+
 			last = at
 			found.Count(&rec)
 			sessions.Observe(&rec)
@@ -269,8 +273,9 @@ func (a *decoder) readState(file io.Reader, size int64) error {
 			}
 		case itemEnd:
 			n, used := binary.Uvarint(body)
-			if used != len(body) || n != found.Records() || found.Keys != a.info.Keys || found.Bytes != a.info.Bytes ||
-				found.Sessions != a.info.Sessions || found.Settings != a.info.Settings {
+			matchesEnd := used == len(body) && n == found.Records()
+			matchesHeader := found.Keys == a.info.Keys && found.Bytes == a.info.Bytes && found.Sessions == a.info.Sessions && found.Settings == a.info.Settings
+			if !matchesEnd || !matchesHeader {
 				return command.ErrSnapshotFile.With("it does not hold as much as it says")
 			}
 			if _, err := r.ReadByte(); !errors.Is(err, io.EOF) {

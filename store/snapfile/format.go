@@ -147,10 +147,11 @@ func decodeRecord(body []byte) (at schema.Position, rec command.Record, err erro
 
 // CheckRecord returns command.ErrSnapshotFile if no state could hold the record at that position.
 func CheckRecord(at schema.Position, rec *command.Record) error {
+	badKeyLength := rec.Key == "" || len(rec.Key) > command.MaxKey
 	switch {
 	case rec.CreateRevision == 0 || rec.CreateRevision > at.Rev, rec.TTL != 0 && (schema.IsSystem(rec.Key) || command.CheckTTL(rec.TTL) != nil):
 		return command.ErrSnapshotFile.With("fields of revision %d.%d", at.Rev, at.K)
-	case rec.Key == "" || len(rec.Key) > command.MaxKey || !Includes(rec.Key) || (schema.IsSystem(rec.Key) && rec.Session != ""):
+	case badKeyLength || !Includes(rec.Key) || (schema.IsSystem(rec.Key) && rec.Session != ""):
 		return command.ErrSnapshotFile.With("key %q cannot be stored", rec.Key)
 	}
 	if id, ok := strings.CutPrefix(rec.Key, schema.SpaceSessions); ok {

@@ -76,6 +76,7 @@ func Write(ctx context.Context, w io.Writer, info *Info, tmp disk.Scratch, repla
 		return err
 	}
 	defer spool.file.Close()
+
 	replaced, err := NewReplacedSet(tmp, func(add func(command.Position) error) error {
 		return replay(func(c *command.Change) error {
 			if err := add(c.Prev); err != nil || c.Deleted {
@@ -88,6 +89,7 @@ func Write(ctx context.Context, w io.Writer, info *Info, tmp disk.Scratch, repla
 		return err
 	}
 	defer replaced.Close()
+
 	empty := Info{
 		Format:     Format,
 		Cluster:    info.Cluster,
@@ -100,6 +102,7 @@ func Write(ctx context.Context, w io.Writer, info *Info, tmp disk.Scratch, repla
 		Locks:      info.Locks,
 	}
 	meta := raft.SnapshotMeta{Version: 1, ID: fmt.Sprintf("0-0-%d", info.Wall.UnixMilli())}
+
 	live := func(fn func(schema.Position, *command.Record) error) error {
 		*info = empty
 		var sessions Sessions
@@ -112,6 +115,7 @@ func Write(ctx context.Context, w io.Writer, info *Info, tmp disk.Scratch, repla
 			return fn(at, rec)
 		}))
 	}
+
 	totals := Totals{Info: empty}
 	if err := live(totals.Add); err != nil {
 		return err

@@ -324,6 +324,7 @@ func (s *Checksums) Load(path string, made bool) error {
 	if err != nil || k.Size == 0 || made {
 		return nil
 	}
+
 	p, err := boltfile.Open(path)
 	if err != nil {
 		return err
@@ -337,6 +338,7 @@ func (s *Checksums) Load(path string, made bool) error {
 			other = m
 		}
 	}
+
 	m := p.Meta
 	switch {
 	case k.TxID == p.TxID && k.last == p.Sum:
@@ -347,6 +349,7 @@ func (s *Checksums) Load(path string, made bool) error {
 	default:
 		return nil
 	}
+
 	list, err := p.PageWithin(m.Freelist, p.Size)
 	if err == nil {
 		err = s.resume(&k, &m, list)

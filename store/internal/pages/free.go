@@ -46,6 +46,7 @@ func (p *HolePuncher) Punch(file *os.File, v *View) (more bool, err error) {
 		// known until the next commit.
 		return false, nil
 	}
+
 	list, err := v.page(m.Freelist)
 	if err != nil {
 		return false, err
@@ -54,10 +55,12 @@ func (p *HolePuncher) Punch(file *os.File, v *View) (more bool, err error) {
 	if err != nil {
 		return false, err
 	}
+
 	// The header that frees the pages must be durable before their contents are discarded.
 	if err := file.Sync(); err != nil {
 		return false, err
 	}
+
 	used, holes := v.sums.table.Load().used, &p.pages
 	*holes = append(*holes, make(bitmap, max(len(used)-len(*holes), 0))...)
 	at := func(i int) uint64 { return boltfile.ByteOrder.Uint64(free[8*i:]) }
@@ -72,6 +75,7 @@ func (p *HolePuncher) Punch(file *os.File, v *View) (more bool, err error) {
 			i++
 			continue
 		}
+
 		if err := disk.PunchHole(file, int64(first*v.size), int64(n*v.size)); err != nil {
 			return false, err
 		}
@@ -82,6 +86,7 @@ func (p *HolePuncher) Punch(file *os.File, v *View) (more bool, err error) {
 			return true, nil
 		}
 	}
+
 	// A transaction that ran out of space may have written after the last page.
 	end := int64(m.Pages * v.size)
 	info, err := file.Stat()

@@ -117,6 +117,7 @@ func (v *View) takeCensus(m *boltfile.Meta) (*census, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	c := &census{consistent: true}
 	claimed := make(bitmap, m.Pages/64+1)
 	claim := func(id uint64) {
@@ -126,6 +127,7 @@ func (v *View) takeCensus(m *boltfile.Meta) (*census, error) {
 			claimed.set(id)
 		}
 	}
+
 	for ; len(ids) > 0; ids = ids[8:] {
 		claim(boltfile.ByteOrder.Uint64(ids))
 	}
@@ -134,6 +136,7 @@ func (v *View) takeCensus(m *boltfile.Meta) (*census, error) {
 	}
 	skipped := slices.Clone(claimed)
 	claim(m.Root)
+
 	var ahead ReadAhead
 	for id := uint64(2); id < m.Pages; id++ {
 		if skipped.has(id) {
@@ -157,6 +160,7 @@ func (v *View) takeCensus(m *boltfile.Meta) (*census, error) {
 			claim(id)
 		}
 	}
+
 	c.orphans = slices.DeleteFunc(c.orphans, claimed.has)
 	return c, nil
 }

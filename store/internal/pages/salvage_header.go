@@ -20,6 +20,7 @@ func RebuildHeaders(file *os.File) []byte {
 	if err != nil || k.Size == 0 {
 		return nil
 	}
+
 	size, order := os.Getpagesize(), boltfile.ByteOrder
 	var roots, freelists []uint64
 	r, page := bufio.NewReader(io.NewSectionReader(file, 0, int64(len(k.sums))*int64(size))), make([]byte, size)
@@ -35,6 +36,7 @@ func RebuildHeaders(file *os.File) []byte {
 			roots = append(roots, id)
 		}
 	}
+
 	var found []boltfile.Meta
 	find := func(tx, sum uint64) {
 		m, guesses := boltfile.Meta{PageSize: int64(size), TxID: tx}, 0
@@ -52,6 +54,7 @@ func RebuildHeaders(file *os.File) []byte {
 			}
 		}
 	}
+
 	find(k.TxID, k.last)
 	if len(k.former) > 0 { // the tear may also have destroyed the root or the metadata of the last transaction
 		find(k.TxID-1, k.former[len(k.former)-1])
@@ -59,6 +62,7 @@ func RebuildHeaders(file *os.File) []byte {
 	if len(found) == 0 {
 		return nil
 	}
+
 	both := make([]byte, 2*size)
 	encodeHeader(both, 0, found[0])
 	encodeHeader(both[size:], 1, found[len(found)-1])

@@ -100,6 +100,7 @@ func (v *View) summarize(id uint64, of func(k, v []byte) (Summary, error), from,
 			return t, nil
 		}
 	}
+
 	p, err := v.node(id)
 	if err != nil {
 		return sum, err
@@ -110,6 +111,7 @@ func (v *View) summarize(id uint64, of func(k, v []byte) (Summary, error), from,
 	if from != nil && !p.Search(from) {
 		return sum, v.corrupt(id, "is malformed")
 	}
+
 	for first := p.At; p.At < p.Count; p.At++ {
 		if to != nil && (p.Leaf || p.At > first) && bytes.Compare(p.Key(p.At), to) >= 0 {
 			break
@@ -134,6 +136,7 @@ func (v *View) summarize(id uint64, of func(k, v []byte) (Summary, error), from,
 		}
 		sum.add(t)
 	}
+
 	if whole {
 		v.sums.summaries.put(id, p.Leaf, sum)
 	}

@@ -146,7 +146,8 @@ func (v *View) emptyLeaf(file *os.File, id uint64, key []byte) error {
 // verifyPath verifies the pages on the path to key. If beside is set, it also verifies their left
 // and right siblings.
 func (t *WriteTable) verifyPath(key []byte, beside bool) error {
-	if t.verified && (t.siblings || !beside) && bytes.Compare(key, t.from) >= 0 && (t.to == nil || bytes.Compare(key, t.to) < 0) {
+	lastPathSuffices := t.verified && (t.siblings || !beside)
+	if lastPathSuffices && bytes.Compare(key, t.from) >= 0 && (t.to == nil || bytes.Compare(key, t.to) < 0) {
 		return nil
 	}
 	if err := t.find(); err != nil {

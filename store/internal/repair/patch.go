@@ -141,6 +141,7 @@ func (t *Patch) repairHistory(f *statefile.File, tx *statefile.WriteTx, r *trans
 	if err != nil {
 		return err
 	}
+
 	var bad [][]byte
 	cursor, err := history.Cursor()
 	if err != nil {
@@ -171,12 +172,14 @@ func (t *Patch) repairHistory(f *statefile.File, tx *statefile.WriteTx, r *trans
 	if err != nil {
 		return err
 	}
+
 	for _, k := range bad {
 		if err := history.Delete(k); err != nil {
 			return err
 		}
 		l.Records--
 	}
+
 	history.FillPercent = 1
 	for _, at := range slices.SortedFunc(maps.Keys(t.changes), schema.ComparePositions) {
 		key := at.Bytes()

@@ -49,6 +49,7 @@ func Open(path string, reserve int64) (*Found, error) {
 		}
 		return f.DB.View(func(tx *bbolt.Tx) error { f.Sums = pages.Salvage(path, tx, schema.IsIntact); return nil })
 	})
+
 	load := func() (err error) { found.Meta, found.Members, err = f.Load(); return err }
 	if err == nil {
 		f.RebuildBranches()
@@ -63,6 +64,7 @@ func Open(path string, reserve int64) (*Found, error) {
 		}
 		return nil, fmt.Errorf("read state file %s: %w", path, err)
 	}
+
 	isAhead := func(check func(*statefile.Tx, uint64) (bool, error)) error {
 		return pages.Guard(func() error {
 			return f.Read(func(t *statefile.Tx) (err error) { found.Ahead, err = check(t, found.Meta.Revision); return err })

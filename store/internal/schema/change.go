@@ -181,6 +181,7 @@ func (c *Change) Encode(b []byte, h Header, author []byte) []byte {
 		b = h.append(b)
 	}
 	c.bodyAt = uint8(len(b) - start)
+
 	op := byte(opSet)
 	if c.Deleted {
 		op = opDelete
@@ -193,6 +194,7 @@ func (c *Change) Encode(b []byte, h Header, author []byte) []byte {
 	} else {
 		b = append(b, byte(c.Table)<<4|op)
 	}
+
 	b = binary.AppendUvarint(b, c.Prev.Rev)
 	b = binary.AppendUvarint(b, uint64(c.Prev.K))
 	b = bytesutil.AppendText(b, c.Rec.Key)
@@ -209,6 +211,7 @@ func (c *Change) Encode(b []byte, h Header, author []byte) []byte {
 		c.Rec.Value = b[len(b)-n : len(b) : len(b)]
 		c.valueSum = bytesutil.CRC32C(0, c.Rec.Value)
 	}
+
 	c.Enc = b[start:len(b):len(b)]
 	if c.Deleted {
 		c.Rec.Key = StringOf(c.Enc[len(c.Enc)-len(c.Rec.Key):])

@@ -190,10 +190,12 @@ func (s *stateCheck) history(tx *bbolt.Tx) error {
 	if s.empty {
 		return nil
 	}
+
 	b := tx.Bucket(schema.BucketHistory)
 	s.records = b.Cursor()
 	s.next = schema.Position{Rev: max(s.floor, 1)}
 	s.linked, s.counted = s.floor == 0, s.floor == 0
+
 	cursor := b.Cursor()
 	for k, v := pages.FirstRecord(cursor); k != nil; k, v = cursor.Next() {
 		s.stats.Records++
@@ -206,6 +208,7 @@ func (s *stateCheck) history(tx *bbolt.Tx) error {
 			s.bad(schema.BucketHistory, revisionText(at), "it is stored out of order, after revision %d.%d", s.last.Rev, s.last.K)
 		}
 		s.last = at
+
 		var c schema.Change
 		if err = c.Decode(at, v, ""); err != nil {
 			s.bad(schema.BucketHistory, revisionText(at), "%s", pages.ProblemOf(err))
@@ -220,6 +223,7 @@ func (s *stateCheck) history(tx *bbolt.Tx) error {
 			s.follow(&c)
 		}
 	}
+
 	s.closeRevision()
 	switch end := s.open.rev; {
 	case s.m.Revision == 0:
@@ -376,7 +380,8 @@ func (s *stateCheck) countRolledBack(tx *bbolt.Tx) error {
 	for k, v := cursor.Seek(first[:]); k != nil; k, v = cursor.Next() {
 		at, err := schema.DecodePosition(k)
 		var c, p schema.Change
-		if err != nil || c.Decode(at, v, "") != nil || c.Table != schema.TableKV || c.Prev.IsZero() || c.Prev.Rev > s.m.Revision {
+		unreadable := err != nil || c.Decode(at, v, "") != nil
+		if unreadable || c.Table != schema.TableKV || c.Prev.IsZero() || c.Prev.Rev > s.m.Revision {
 			continue
 		}
 		key := schema.BytesOf(c.Rec.Key)

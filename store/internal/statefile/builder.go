@@ -288,6 +288,7 @@ func (b *Builder) write(p piece) error {
 		if err := b.open(); err != nil {
 			return err
 		}
+
 		var changes []*schema.Change
 		err = p.each(func(page []byte) error {
 			return schema.EachChange(page, func(at schema.Position, enc []byte) error {
@@ -305,6 +306,7 @@ func (b *Builder) write(p piece) error {
 	if err != nil {
 		return err
 	}
+
 	b.Limiter.Wait(p.bytes)
 	return b.writeBack(p.bytes)
 }

@@ -24,6 +24,7 @@ func (f *File) Compact(target uint64, limit int) (examined int64, err error) {
 			// kept that revision's records, and they may be obsolete now.
 			l.Target, l.NextRev, l.NextK = target, l.Target, 0
 		}
+
 		history, tombs := tx.Table(schema.BucketHistory), tx.Table(schema.BucketTombs)
 		// Compaction inserts nothing, so the only effect of this setting is that bbolt merges pages
 		// that are less than half full.
@@ -36,18 +37,21 @@ func (f *File) Compact(target uint64, limit int) (examined int64, err error) {
 		if err != nil {
 			return err
 		}
+
 		positions := make([][]byte, len(drop))
 		for i, d := range drop {
 			at := d.at.Bytes()
 			positions[i] = at[:]
 		}
 		history.PrefetchForDelete(positions)
+
 		size := 0
 		for i, d := range drop {
 			if max(size, dirtyPages(tx)*pageBytes) >= limit && i > 0 && d.by != drop[i-1].by {
 				next = d.by
 				break
 			}
+
 			there, err := history.Get(positions[i])
 			if err != nil {
 				return err
@@ -59,6 +63,7 @@ func (f *File) Compact(target uint64, limit int) (examined int64, err error) {
 				return err
 			}
 			l.Records--
+
 			if d.tomb == "" {
 				continue
 			}
@@ -75,6 +80,7 @@ func (f *File) Compact(target uint64, limit int) (examined int64, err error) {
 				}
 			}
 		}
+
 		l.NextRev, l.NextK, examined = next.Rev, next.K, next.examined
 		return nil
 	})
@@ -113,6 +119,7 @@ func FindObsolete(cursor *pages.Cursor, from schema.Position, target uint64) (dr
 		if k == nil {
 			return drop, walkPosition{end, examined}, nil
 		}
+
 		at, err := schema.DecodePosition(k)
 		if err != nil {
 			return nil, walkPosition{}, err
@@ -120,6 +127,7 @@ func FindObsolete(cursor *pages.Cursor, from schema.Position, target uint64) (dr
 		if at.Rev > target {
 			return drop, walkPosition{end, examined}, nil
 		}
+
 		here := walkPosition{at, examined}
 		if len(drop) >= CompactDrops || read >= CompactBytes {
 			return drop, here, nil
@@ -128,6 +136,7 @@ func FindObsolete(cursor *pages.Cursor, from schema.Position, target uint64) (dr
 		if len(v) > pageBytes { // the cursor prefetches only the first page of each leaf
 			ahead.Note(v)
 		}
+
 		var c schema.Change
 		if err := c.Decode(at, v, ""); err != nil {
 			return nil, walkPosition{}, err

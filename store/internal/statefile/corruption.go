@@ -138,8 +138,9 @@ func (r *CorruptRange) before(o *CorruptRange) bool {
 }
 
 func (r *CorruptRange) covers(o *CorruptRange) bool {
-	return r.Table == o.Table && bytes.Compare(r.From, o.From) <= 0 &&
-		(r.To == nil || (o.To != nil && bytes.Compare(o.To, r.To) <= 0))
+	coversStart := bytes.Compare(r.From, o.From) <= 0
+	coversEnd := r.To == nil || (o.To != nil && bytes.Compare(o.To, r.To) <= 0)
+	return r.Table == o.Table && coversStart && coversEnd
 }
 
 func (r *CorruptRange) widen(o *CorruptRange) {

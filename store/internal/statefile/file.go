@@ -104,6 +104,7 @@ func Open(path string, reserve int64) (_ *File, m schema.Meta, members []schema.
 			return nil, schema.Meta{}, nil, fmt.Errorf("create state file %s: %w", path, err)
 		}
 	}
+
 	f := &File{Sums: pages.NewChecksums(path, schema.IsIntact)}
 	if err := f.Sums.Load(path, made); err != nil {
 		return nil, schema.Meta{}, nil, fmt.Errorf("open state file %s: %w", path, err)
@@ -117,6 +118,7 @@ func Open(path string, reserve int64) (_ *File, m schema.Meta, members []schema.
 			_ = datadir.Unlock(f.Handle) // if bbolt panicked, its mapping would keep the file locked
 		}
 	}()
+
 	err = pages.Guard(func() (err error) {
 		f.DB, err = bbolt.Open(path, 0o600, &bbolt.Options{
 			Timeout:         time.Second,
@@ -138,6 +140,7 @@ func Open(path string, reserve int64) (_ *File, m schema.Meta, members []schema.
 	if err != nil {
 		return nil, schema.Meta{}, nil, fmt.Errorf("open state file %s: %w", path, err)
 	}
+
 	err = pages.Guard(func() error {
 		if err := f.catchUp(); err != nil {
 			return err

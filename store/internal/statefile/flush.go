@@ -57,6 +57,7 @@ func (f *File) Flush(l Changes, m *schema.Meta, members []schema.Member, setMemb
 		if err := f.Disk.CheckSpace(); err != nil { // earlier transactions may have used up the space
 			return err
 		}
+
 		history := l.History[min(*done, len(l.History)):]
 		n, size, limit := 0, 0, TransactionLimit(f.Disk)
 		for n < len(history) && size < min(FlushBytes, limit) {
@@ -68,6 +69,7 @@ func (f *File) Flush(l Changes, m *schema.Meta, members []schema.Member, setMemb
 			pointers = pointed[max(*done-len(l.History), 0):]
 		}
 		whole := first && n == len(history) && len(pointers) <= min(FlushChanges, limit/pageBytes)
+
 		put, last := 0, false
 		err := f.Update(func(tx *WriteTx, local *schema.Local) error {
 			for some := range slices.Chunk(history[:n], FlushStep) {
@@ -77,6 +79,7 @@ func (f *File) Flush(l Changes, m *schema.Meta, members []schema.Member, setMemb
 				f.step()
 			}
 			local.Records += uint64(n)
+
 			for put < len(pointers) && (whole || put == 0 || dirtyPages(tx) < min(FlushPages, limit/pageBytes)) {
 				some := pointers[put:min(put+FlushStep, len(pointers))]
 				if l.Prefetch {
@@ -88,6 +91,7 @@ func (f *File) Flush(l Changes, m *schema.Meta, members []schema.Member, setMemb
 				put += len(some)
 				f.step()
 			}
+
 			if last = n == len(history) && put == len(pointers); last {
 				return putHead(tx, *m, members, setMembers)
 			}
@@ -96,6 +100,7 @@ func (f *File) Flush(l Changes, m *schema.Meta, members []schema.Member, setMemb
 		if err != nil {
 			return err
 		}
+
 		*done += n + put
 		if last {
 			return nil

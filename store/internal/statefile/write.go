@@ -48,6 +48,7 @@ func (f *File) Update(fn func(tx *WriteTx, local *schema.Local) error) error {
 	defer end()
 	f.sharing.suspend()
 	defer f.sharing.resume()
+
 	var tx *bbolt.Tx
 	var was, l schema.Local
 	err := pages.Guard(func() (err error) {
@@ -61,6 +62,7 @@ func (f *File) Update(fn func(tx *WriteTx, local *schema.Local) error) error {
 		if err := f.catchUp(); err != nil { // an earlier commit may have failed at its very end
 			return err
 		}
+
 		w := &WriteTx{Tx: tx, pages: f.Sums.View(tx)}
 		// The meta table is small, and every transaction changes it.
 		if err := w.pages.VerifyTable(schema.BucketMeta); err != nil {
@@ -71,6 +73,7 @@ func (f *File) Update(fn func(tx *WriteTx, local *schema.Local) error) error {
 		if was, err = LoadLocal(tx); err != nil {
 			return err
 		}
+
 		l = was
 		if err = fn(w, &l); err != nil {
 			return err
@@ -80,6 +83,7 @@ func (f *File) Update(fn func(tx *WriteTx, local *schema.Local) error) error {
 				return err
 			}
 		}
+
 		id := int64(tx.ID())
 		step()
 		if err := tx.Commit(); err != nil {
@@ -88,6 +92,7 @@ func (f *File) Update(fn func(tx *WriteTx, local *schema.Local) error) error {
 		f.committed.Store(id)
 		return f.catchUp()
 	})
+
 	if err != nil && tx != nil {
 		// Release bbolt's write lock. An error only means that Commit has already done so.
 		_ = pages.Guard(tx.Rollback)
