@@ -87,7 +87,8 @@ func (x *Exchange) memberForAudit(id, address string) auditedMember {
 	}
 	health, _ := x.s.status.LocalHealth()
 	for _, m := range health.Members {
-		if (id != "" && (m.ID == id || m.Name == id)) || (address != "" && m.Address == address) {
+		named := id != "" && (m.ID == id || m.Name == id)
+		if named || (address != "" && m.Address == address) {
 			found = auditedMember{m.ID, m.Name, m.Site, m.Role, m.Address}
 		}
 	}

@@ -160,11 +160,12 @@ func (s *Server) mayForward(ctx context.Context, who *acl.Identity, f *provenanc
 	} else if !valid {
 		return command.ErrForbidden.With("token with AccessorID '%s' is not valid at site %s", who.Accessor, f.Site)
 	}
-	if len(who.Addresses) > 0 && f.Action == provenance.ActionWrite && command.IsData(f.Command) &&
-		(f.Author == nil || !within(who.Addresses, f.Author.Address)) {
+	needsAddress := len(who.Addresses) > 0 && f.Action == provenance.ActionWrite && command.IsData(f.Command)
+	if needsAddress && (f.Author == nil || !within(who.Addresses, f.Author.Address)) {
 		return command.ErrForbidden.With("token with AccessorID '%s' is bound to addresses, and %s did not report one of them as the client's address; check that the node runs with --acl",
 			who.Accessor, f.Node)
 	}
+
 	for key := range command.NamedKeys(f.Command) {
 		if !strings.HasPrefix(key, who.Root) {
 			return command.ErrForbidden.With("token with AccessorID '%s' has a root prefix, which %s has not applied", who.Accessor, f.Node)
@@ -176,6 +177,7 @@ func (s *Server) mayForward(ctx context.Context, who *acl.Identity, f *provenanc
 		return command.ErrForbidden.With("token with AccessorID '%s' has %s in its root prefix, so its idempotency keys belong to one site, which %s does not support; upgrade that node",
 			who.Accessor, command.SitePlaceholder, f.Node)
 	}
+
 	g := &guard.Guard{Unguarded: s.unguarded, Strict: s.cfg.Strict}
 	g.SetIdentity(who)
 	if f.Proof != nil && f.Proof.Operator {
@@ -191,6 +193,7 @@ func (s *Server) mayForward(ctx context.Context, who *acl.Identity, f *provenanc
 			return err
 		}
 	}
+
 	switch {
 	case f.Action == provenance.ActionJournal, f.Proof != nil && f.Proof.Restore:
 		return g.Need(acl.Write, acl.ACL, "")

@@ -169,8 +169,8 @@ func (x *Exchange) presentedSecret() string {
 // has not expired and no cluster setting has changed since the token was looked up.
 func (tok *requestToken) current() bool {
 	who := tok.admitted.Load()
-	return who != nil && who == tok.guard.Identity() && who.Changed == tok.x.s.status.SettingsChanged() &&
-		(who.Expires.IsZero() || !who.Expired(tok.x.s.tokens.Time()))
+	unchanged := who != nil && who == tok.guard.Identity() && who.Changed == tok.x.s.status.SettingsChanged()
+	return unchanged && (who.Expires.IsZero() || !who.Expired(tok.x.s.tokens.Time()))
 }
 
 // Identify resolves the client's token, and checks its bindings and the route's rule. It does
@@ -179,6 +179,7 @@ func (tok *requestToken) Identify() error {
 	if tok.current() {
 		return nil
 	}
+
 	ctx, secret := tok.x.Context(), tok.x.Secret()
 	var names []string
 	if secret == "" {
@@ -214,6 +215,7 @@ func (tok *requestToken) Identify() error {
 	if err != nil {
 		return err
 	}
+
 	tok.guard.SetIdentity(who)
 	if err := tok.checkBindings(who.Token); err != nil {
 		return err

@@ -52,6 +52,7 @@ func (x *Exchange) ReviewIn(view command.View, find func(*command.Plan) error, a
 	if err != nil || (x.effects == CheckedOnRequest && !asked) {
 		return err
 	}
+
 	plan := command.Plan{Effects: []command.Effect{}}
 	err = find(&plan)
 	if plan.Unchecked != "" {
@@ -60,6 +61,7 @@ func (x *Exchange) ReviewIn(view command.View, find func(*command.Plan) error, a
 	if err != nil || (len(plan.Effects) == 0 && x.effects != onlyChecked) {
 		return err
 	}
+
 	readSetting := func(v command.View) error {
 		setting, err := command.ReadSafeguards(v)
 		plan.Enforced = setting.Enforced
@@ -77,9 +79,11 @@ func (x *Exchange) ReviewIn(view command.View, find func(*command.Plan) error, a
 	if err != nil {
 		return err
 	}
+
 	if x.effects == onlyChecked {
 		return &dryRunResult{plan}
 	}
+
 	allowed = allowed.With(accepted...)
 	if slices.ContainsFunc(plan.Effects, func(e command.Effect) bool {
 		return !allowed.Has(e.Kind) && (asked || plan.Enforced || e.Required)

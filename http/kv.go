@@ -84,6 +84,7 @@ func (s *Server) getKey(x *Exchange) error {
 	if key == "" && !listing {
 		return ErrMissingKey
 	}
+
 	opts, err := x.ReadOptions()
 	if err == nil {
 		err = x.checkKeyRead(listing, counting)
@@ -91,6 +92,7 @@ func (s *Server) getKey(x *Exchange) error {
 	if err == nil {
 		x.read.past, err = x.pastRevision(&opts)
 	}
+
 	target, evaluate := command.Target{Kind: command.TargetKey, Key: key}, x.read.one
 	if err == nil && listing {
 		target.Kind, evaluate = command.TargetPrefix, x.read.list
@@ -108,6 +110,7 @@ func (s *Server) getKey(x *Exchange) error {
 	if err != nil {
 		return err
 	}
+
 	x.read.key = key
 	if barrier := barrierOf(x.Writer); barrier != nil {
 		x.start, opts.Confirmed = barrier.began, barrier.passed
@@ -125,6 +128,7 @@ func (s *Server) getKey(x *Exchange) error {
 	if opts.Mode == command.ReadConsistent {
 		s.barriers.noteRead(x.start)
 	}
+
 	tag := x.ReadHeaders(&info, max(x.read.index, 1))
 	if listing || x.Query.Has(ParamConsistent) { // the reads with which clients follow keys and locks
 		x.clusterHeader(x.read.cluster)
@@ -138,6 +142,7 @@ func (s *Server) getKey(x *Exchange) error {
 	if x.read.more {
 		x.SetHeader("X-Holdfast-More", "true")
 	}
+
 	if x.read.hasNextPage {
 		if x.read.total > 0 {
 			x.SetHeader(compact.CountHeader, strconv.FormatUint(x.read.total, 10))

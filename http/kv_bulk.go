@@ -56,6 +56,7 @@ func (s *Server) putBulk(x *Exchange) error {
 		return err
 	}
 	defer s.admission.uploads.Release(x.user, 1)
+
 	// Progress is sent while the body is still arriving.
 	_ = nethttp.NewResponseController(x.Writer).EnableFullDuplex()
 	// net/http cancels the request's context when the body is interrupted. That would hide the
@@ -63,6 +64,7 @@ func (s *Server) putBulk(x *Exchange) error {
 	// context.
 	ctx, cancel := context.WithCancel(context.WithoutCancel(x.Context()))
 	release := context.AfterFunc(s.requests, cancel)
+
 	hasSchemas := x.uploadMeetsSchemas(prefix)
 	up := &upload{
 		x:      x,
@@ -75,6 +77,7 @@ func (s *Server) putBulk(x *Exchange) error {
 	}
 	up.dryRun = x.effects == onlyChecked
 	up.mustCheck = asked || up.dryRun
+
 	var unread error // the reader's error; valid once groups is closed
 	// whole reports whether the body was read to its end. It is valid once the channel below is
 	// closed.
@@ -101,6 +104,7 @@ func (s *Server) putBulk(x *Exchange) error {
 			panic(nethttp.ErrAbortHandler)
 		}
 	}()
+
 	if err = up.run(&unread); err == nil && up.dryRun {
 		return up.review()
 	}
@@ -240,6 +244,7 @@ func (up *upload) read(prefix string, hasSchemas bool) error {
 	small, began := up.x.hasSmallBody(), time.Now()
 	// An edge would have to send a large body over its link before it could report any progress.
 	whole := small || (hasSchemas && up.x.Request.ContentLength > 0 && !up.x.s.IsEdge())
+
 	hand := func() {
 		whole = whole && bytes+len(group)*heldRecordBytes < maxHeldBytes && (small || time.Since(began) < maxHeldTime)
 		if whole {
@@ -254,6 +259,7 @@ func (up *upload) read(prefix string, hasSchemas bool) error {
 		}
 		group, bytes = nil, 0
 	}
+
 	cfg := &up.x.s.cfg
 	rr := newRecordReader(up.x.uploadBody(), cfg.MaxRecord, func() {
 		hand()
@@ -272,10 +278,12 @@ func (up *upload) read(prefix string, hasSchemas bool) error {
 				}
 			}
 		}
+
 		var ttl time.Duration
 		if err == nil && p.TTL != "" {
 			ttl, err = parseTTL(p.TTL)
 		}
+
 		if err != nil {
 			if err == io.EOF {
 				up.x.extendReadDeadline(0)
@@ -292,6 +300,7 @@ func (up *upload) read(prefix string, hasSchemas bool) error {
 			}
 			return up.explain(err, count+1, p.Key)
 		}
+
 		count++
 		group = append(group, uploaded{command.KV{Key: p.Key, Value: p.Value, Flags: p.Flags}, ttl, p.Ephemeral, p.MaybeEphemeral})
 		if bytes += len(p.Key) + len(p.Value); bytes >= chunkBytes || len(group) >= chunkPairs {
@@ -357,6 +366,7 @@ func (up *upload) run(unread *error) error {
 			<-c.decided
 		}
 	}()
+
 	groups := up.groups
 	for {
 		for len(up.rest) > 0 && !up.next.full() {
@@ -370,6 +380,7 @@ func (up *upload) run(unread *error) error {
 		if groups == nil && len(up.inFlight) == 0 {
 			return *unread
 		}
+
 		in := groups
 		if up.next.full() {
 			in = nil // apply backpressure to the client
@@ -385,6 +396,7 @@ func (up *upload) run(unread *error) error {
 		if len(up.inFlight) > 0 {
 			oldest = up.inFlight[0].decided
 		}
+
 		select {
 		case group, ok := <-in:
 			up.rest = group
@@ -481,6 +493,7 @@ func (up *upload) checkReplaced(c *chunk) error {
 	if (strict || up.mustCheck) && !up.caughtUp {
 		opts.Mode = command.ReadConsistent
 	}
+
 	var found command.ImportNotes
 	var effects command.Plan
 	_, err := up.x.Store.Read(up.ctx, opts, func(v command.View) error {
@@ -512,6 +525,7 @@ func (up *upload) checkReplaced(c *chunk) error {
 		}
 		return nil
 	})
+
 	found.Unchecked = err != nil && !isAbsentOrHidden(err)
 	c.notes.Add(found)
 	if found.Unchecked && (strict || up.mustCheck) {
@@ -523,6 +537,7 @@ func (up *upload) checkReplaced(c *chunk) error {
 			return err
 		}
 	}
+
 	reviewed := len(up.effects.Effects)
 	up.effects.Merge(effects)
 	if up.dryRun || len(up.effects.Effects) == reviewed {
@@ -674,6 +689,7 @@ func (s *Server) getBulk(x *Exchange) error {
 	if err != nil {
 		return err
 	}
+
 	var mirrored mirrorscope.MirroredScopes
 	revision, info, err := ReadFrom(x, opts, func(v command.View) (uint64, error) {
 		x.clusterHeader(v.Cluster().ID)
@@ -687,12 +703,14 @@ func (s *Server) getBulk(x *Exchange) error {
 	if err != nil {
 		return x.FailRead(&info, err)
 	}
+
 	if past > 0 {
 		revision = past
 	}
 	if err := x.checkExport(prefix, revision); err != nil {
 		return x.FailRead(&info, err)
 	}
+
 	x.ReadHeaders(&info, max(revision, 1))
 	out := export{x: x, mirrored: mirrored, lines: strings.Contains(headerValue(x.Request.Header, "Accept"), "application/x-ndjson")}
 	x.compact = strings.HasPrefix(headerValue(x.Request.Header, "Accept"), compact.ExportType+",")
@@ -708,6 +726,7 @@ func (s *Server) getBulk(x *Exchange) error {
 	if err == nil {
 		return nil
 	}
+
 	if x.Writer.Written() {
 		x.Log().Debug("export was interrupted", "prefix", prefix, "revision", revision, "error", err)
 		// Closing the connection is the only way to signal that the body is incomplete.

@@ -135,8 +135,10 @@ func (rr *recordReader) next() (p pair, err error) {
 // scanPair is like scanTxn, for a record in the form that exports and the Go client write.
 func scanPair(object []byte) (p pair, ok bool) {
 	s, value := txnScanner{object}, ""
-	ok = s.skip(`{"key":`) && s.text(&p.Key) && s.skip(`,"flags":`) && s.number(&p.Flags) && s.skip(`,"value":`) && s.text(&value) &&
-		(!s.skip(`,"ttl":`) || s.text(&p.TTL)) && string(s.left) == "}"
+	ok = s.skip(`{"key":`) && s.text(&p.Key)
+	ok = ok && s.skip(`,"flags":`) && s.number(&p.Flags)
+	ok = ok && s.skip(`,"value":`) && s.text(&value)
+	ok = ok && (!s.skip(`,"ttl":`) || s.text(&p.TTL)) && string(s.left) == "}"
 	var err error
 	p.Value, err = base64.StdEncoding.DecodeString(value)
 	return p, ok && err == nil
@@ -234,6 +236,7 @@ func (rr *recordReader) readObject() ([]byte, error) {
 				}
 			}
 		}
+
 		if i > rr.max {
 			return nil, TooLarge("the record is too large (more than "+strconv.Itoa(rr.max)+" bytes of JSON)", hintMaxValue)
 		}

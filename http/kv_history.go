@@ -103,6 +103,7 @@ func (s *Server) getHistory(x *Exchange) error {
 	if x.Query.Has(ParamRecurse) && x.Query.Has(ParamIn) {
 		return s.getPrefixOfBackup(x)
 	}
+
 	key := x.pathKey(false)
 	err := CheckKey(key)
 	if err == nil && key == "" {
@@ -123,6 +124,7 @@ func (s *Server) getHistory(x *Exchange) error {
 	if inBackup {
 		return s.getHistoryOfBackup(x, key, opts, &c)
 	}
+
 	var (
 		known bool   // the key has a history
 		index uint64 // revision of the key's newest change
@@ -156,6 +158,7 @@ func (s *Server) getHistory(x *Exchange) error {
 	if err != nil {
 		return x.FailRead(&info, err)
 	}
+
 	x.ReadHeaders(&info, max(index, 1))
 	x.oldestHeader(&info)
 	if !known {
@@ -177,6 +180,7 @@ func (s *Server) getChanges(x *Exchange) error {
 	if x.wantsFeed() {
 		return s.getFeed(x, prefix)
 	}
+
 	opts, err := x.prefixReadOptions(prefix)
 	var c changes
 	if err == nil {
@@ -194,6 +198,7 @@ func (s *Server) getChanges(x *Exchange) error {
 	if err != nil {
 		return err
 	}
+
 	var index uint64 // the response is complete up to this revision
 	deadline, paused := x.start.Add(opts.Wait), false
 	for waiting, mayHold := opts.Wait > 0, opts.Wait > 0 && !x.Query.Has(ParamTo); ; {
@@ -215,6 +220,7 @@ func (s *Server) getChanges(x *Exchange) error {
 		if err != nil {
 			return x.FailRead(&info, err)
 		}
+
 		if !paused && x.pausedAfterRead() {
 			paused = true
 			continue
@@ -230,6 +236,7 @@ func (s *Server) getChanges(x *Exchange) error {
 			}
 			continue
 		}
+
 		if mayHold && c.count > 0 {
 			switch outcome, err := x.awaitBacklog(opts, info, c.at, deadline); {
 			case err != nil:
@@ -243,6 +250,7 @@ func (s *Server) getChanges(x *Exchange) error {
 				index, c.next = c.from-1, c.from
 			}
 		}
+
 		x.markRules(prefix) // The token may have lost a right while the request was waiting.
 		x.ReadHeaders(&info, max(index, 1))
 		x.oldestHeader(&info)

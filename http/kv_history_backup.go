@@ -31,6 +31,7 @@ func (s *Server) getHistoryOfBackup(x *Exchange, key string, opts command.ReadOp
 	if err != nil {
 		return x.FailRead(&info, err)
 	}
+
 	if !x.Query.Has(ParamTo) {
 		c.to = info.Oldest
 	}
@@ -44,6 +45,7 @@ func (s *Server) getHistoryOfBackup(x *Exchange, key string, opts command.ReadOp
 		}
 		return err
 	}
+
 	c.begin()
 	for _, ch := range found {
 		ch.Record.Key = key
@@ -59,6 +61,7 @@ func (s *Server) getHistoryOfBackup(x *Exchange, key string, opts command.ReadOp
 		}
 	}
 	x.closeList()
+
 	x.ReadHeaders(&info, max(info.Revision, 1))
 	x.oldestHeader(&command.ReadInfo{Oldest: bound})
 	if c.next > 0 {
@@ -80,6 +83,7 @@ func (s *Server) getPrefixOfBackup(x *Exchange) error {
 	if !x.Query.Has(ParamTo) || c.to == 0 {
 		return BadRequest("Missing to: recurse needs the revision to read")
 	}
+
 	if x.guard != nil { // No view filters the backup.
 		if err := x.guard.NeedTree(acl.Read, acl.Key, root+prefix); err != nil {
 			return err
@@ -89,6 +93,7 @@ func (s *Server) getPrefixOfBackup(x *Exchange) error {
 	if err != nil {
 		return x.FailRead(&info, err)
 	}
+
 	var last command.Change
 	flush := func() error {
 		if last.Record.Session == command.EphemeralSession {
@@ -100,6 +105,7 @@ func (s *Server) getPrefixOfBackup(x *Exchange) error {
 		}
 		return c.err
 	}
+
 	c.begin()
 	err = s.backup.ScanBackup(x.Context(), c.to, root+prefix, func(ch command.Change) (err error) {
 		if ch.At.Revision > c.to {
@@ -116,6 +122,7 @@ func (s *Server) getPrefixOfBackup(x *Exchange) error {
 	if err = cmp.Or(err, flush()); err != nil {
 		return err
 	}
+
 	x.closeList()
 	x.ReadHeaders(&info, c.to)
 	return x.replyList()

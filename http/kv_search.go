@@ -79,6 +79,7 @@ func (s *Server) getSearch(x *Exchange) error {
 	if err != nil {
 		return err
 	}
+
 	x.betweenPages()
 	info, err := x.Store.Read(x.Context(), opts, func(command.View) error { return nil })
 	fill(&revision, info.Revision)
@@ -103,10 +104,12 @@ func (s *Server) getSearch(x *Exchange) error {
 	if err != nil {
 		return x.FailRead(&info, err)
 	}
+
 	x.ReadHeaders(&info, max(revision, 1))
 	x.markHiddenKeys(wanted.prefix, revision)
 	x.Writer.Header()["Content-Type"] = kindNDJSON
 	x.begin(nethttp.StatusOK)
+
 	for {
 		x.chargePiece(len(x.out))
 		x.extendWriteDeadline()

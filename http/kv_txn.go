@@ -83,6 +83,7 @@ func (t *txn) add(index int, e *txnElement) error {
 	if kv == nil {
 		return nil
 	}
+
 	if err := CheckScope(kv.Namespace, kv.Partition); err != nil {
 		return err
 	}
@@ -92,6 +93,7 @@ func (t *txn) add(index int, e *txnElement) error {
 	if err := CheckKey(kv.Key); err != nil {
 		return err
 	}
+
 	op := command.TxnOp{Key: kv.Key, Flags: kv.Flags, Index: kv.Index, Session: kv.Session}
 	if kv.Value != "" {
 		var err error
@@ -102,6 +104,7 @@ func (t *txn) add(index int, e *txnElement) error {
 			return valueTooLarge(kv.Key, SizesOf(int64(len(op.Value)), limit))
 		}
 	}
+
 	var known bool
 	switch op.Verb, known = command.VerbNamed(kv.Verb); {
 	case !known:
@@ -120,12 +123,13 @@ func (t *txn) add(index int, e *txnElement) error {
 
 // addArguments sets the TTL and the increment of op. It rejects the fields that its verb would ignore.
 func (kv *txnKV) addArguments(op *command.TxnOp) (err error) {
+	hasWriteFields := len(op.Value) > 0 || op.Flags != 0 || op.Index != 0 || op.Session != ""
 	switch {
 	case kv.TTL != nil && *kv.TTL != "" && !op.Verb.TakesTTL():
 		return errors.New("TTL does not apply to the verb " + kv.Verb)
 	case op.Verb != command.VerbIncr && cmp.Or(kv.Delta, kv.Min, kv.Max) != nil:
 		return errors.New("the fields Delta, Min and Max only apply to the verb incr")
-	case (op.Verb == command.VerbIncr || op.Verb == command.VerbRenew) && (len(op.Value) > 0 || op.Flags != 0 || op.Index != 0 || op.Session != ""):
+	case (op.Verb == command.VerbIncr || op.Verb == command.VerbRenew) && hasWriteFields:
 		return errors.New("the fields Value, Flags, Index and Session do not apply to the verb " + kv.Verb)
 	case op.Verb == command.VerbIncr:
 		op.Incr, err = newIncrement(kv.Delta, kv.Min, kv.Max)
@@ -144,6 +148,7 @@ func (t *txn) write() error {
 		return err
 	}
 	defer release()
+
 	var c command.Command = &command.Txn{Ops: t.ops}
 	if err = x.reviewWrite(c); err == nil {
 		c, err = x.idempotent(c)
@@ -167,6 +172,7 @@ func (t *txn) write() error {
 		}
 		return t.appendErrors()
 	}
+
 	next := func() error {
 		t.openReply()
 		for _, rec := range res.Txn.Records[x.read.from.count:] {
@@ -316,7 +322,8 @@ func (t *txn) checksLockInDoubt(v command.View, stale bool) bool {
 		pause, _, _ := command.ReadLockPause(v)
 		s, _ := v.Session(op.Session)
 		rec, _ := v.Get(op.Key)
-		return pause.Expires(s) || pause.End(op.Key) >= command.Never || (!stale && v.Revision() >= cmp.Or(s.CreateRevision, rec.ModifyRevision)+command.MinJump)
+		return pause.Expires(s) || pause.End(op.Key) >= command.Never ||
+			(!stale && v.Revision() >= cmp.Or(s.CreateRevision, rec.ModifyRevision)+command.MinJump)
 	})
 }
 

@@ -94,7 +94,8 @@ func isRejection(status int) bool {
 // joinBarrier implements fastconn.Config.Prepare. It makes a consistent read wait for the next
 // barrier. The first read to join a barrier runs it for all the others.
 func (s *Server) joinBarrier(r *nethttp.Request, lastStatus int) any {
-	if r.Method != nethttp.MethodGet || !onlyConsistent(r.URL.RawQuery) || lastStatus == 0 || isRejection(lastStatus) || !s.wantsBarriers() {
+	consistentRead := r.Method == nethttp.MethodGet && onlyConsistent(r.URL.RawQuery)
+	if !consistentRead || lastStatus == 0 || isRejection(lastStatus) || !s.wantsBarriers() {
 		return nil
 	}
 	if s.metrics.inFlight.Load() == 0 {

@@ -148,12 +148,14 @@ func (s *Server) responder(rt route) responder {
 			record(x, took)
 			x.release()
 		}()
+
 		if x.wantsID(&rt) {
 			x.requestID()
 		}
 		if s.cfg.Tracer != nil {
 			x.startSpan(&rt)
 		}
+
 		if err := x.serve(&rt); err != nil {
 			x.fail(err)
 		}
@@ -185,6 +187,7 @@ func (x *Exchange) serve(rt *route) error {
 		// Limit the time for sending the body, even if the handler never reads it.
 		x.extendReadDeadline(x.s.cfg.BodyTimeout)
 	}
+
 	if p := x.checkAccess(); p != nil {
 		return p
 	}
@@ -192,6 +195,7 @@ func (x *Exchange) serve(rt *route) error {
 	if x.ifStranded != "" {
 		x.startHeartbeats()
 	}
+
 	if err := x.Query.parse(x.Request.Method, x.Request.URL.RawQuery, rt.Params); err != nil {
 		return err
 	}
@@ -200,12 +204,14 @@ func (x *Exchange) serve(rt *route) error {
 			return err
 		}
 	}
+
 	if err := x.guardRequest(rt); err != nil {
 		return err
 	}
 	if !rt.Edge && x.s.IsEdge() {
 		return x.s.NotOnEdge(rt.method + " " + x.base)
 	}
+
 	x.attachProof(rt)
 	if !rt.unscoped {
 		err := x.checkOptions(rt)

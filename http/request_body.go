@@ -67,6 +67,7 @@ func (x *Exchange) readLimitedBody(limit int64, reject func(sizes string) error)
 	if declared == 0 {
 		return nil, nil
 	}
+
 	// The body is already in memory, in a frame of a multiplexed connection.
 	if arrived, ok := x.Request.Body.(interface{ Take() []byte }); ok {
 		if err := x.admitBody(declared, declared, declared); err != nil {
@@ -74,6 +75,7 @@ func (x *Exchange) readLimitedBody(limit int64, reject func(sizes string) error)
 		}
 		return arrived.Take(), nil
 	}
+
 	first, most := min(declared, firstBuffer), declared
 	if declared < 0 {
 		first, most = 512, limit+1 // the extra byte detects a body over the limit
@@ -93,6 +95,7 @@ func (x *Exchange) readLimitedBody(limit int64, reject func(sizes string) error)
 			}
 			buf = bytesutil.AppendLarge(make([]byte, 0, size), buf)
 		}
+
 		n, err := x.Request.Body.Read(buf[len(buf):cap(buf)])
 		buf = buf[:len(buf)+n]
 		if int64(len(buf)) > limit {
@@ -111,6 +114,7 @@ func (x *Exchange) readLimitedBody(limit int64, reject func(sizes string) error)
 			x.extendReadDeadline(x.s.cfg.BodyTimeout)
 		}
 	}
+
 	// After the end of the body, net/http reads from the connection to detect a disconnect. Clear
 	// the deadline so that a timeout is not mistaken for one.
 	x.extendReadDeadline(0)

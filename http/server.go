@@ -264,6 +264,7 @@ func New(cfg Config, n Node) *Server {
 		limiter:   connlimit.New(nethttp.Header{headerError: {codeTooManyConns}}),
 		clients:   clients{of: map[netip.Addr]*client{}},
 	}
+
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	s.requests, s.abandon = context.WithCancel(context.Background())
 	s.connections, s.disconnect = context.WithCancel(context.Background())
@@ -275,6 +276,7 @@ func New(cfg Config, n Node) *Server {
 	s.admission = newAdmission(cfg.MaxValue)
 	s.openConns.capacity = s.connectionCapacity
 	fill[ConditionSource](&s.cfg.Conditions, noConditions{})
+
 	if cfg.ACL != nil {
 		s.tokens = &acl.Resolver{
 			Read:    s.lookUpTokens,
@@ -286,8 +288,10 @@ func New(cfg Config, n Node) *Server {
 			Site:    n.Status().Site,
 		}
 	}
+
 	s.metrics = newMetrics(&s.cfg)
 	AddMetrics(s, s.scrapeNode, nodeMetrics)
+
 	s.fast = fastconn.New(s.fastConfig(s.registerCore()))
 	s.server = &nethttp.Server{
 		Handler:           s,

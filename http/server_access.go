@@ -101,6 +101,7 @@ func (s *Server) admit(conn net.Conn) (*countedConn, *connlimit.Rejection) {
 			Text:   fmt.Sprintf("%s is not allowed to use this node: the address is not in --allow-clients", address),
 		}
 	}
+
 	c := &s.clients
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -118,6 +119,7 @@ func (s *Server) admit(conn net.Conn) (*countedConn, *connlimit.Rejection) {
 				address, one.open),
 		}
 	}
+
 	if one == nil {
 		one = &client{}
 		c.of[address] = one
@@ -356,8 +358,8 @@ func (x *Exchange) checkOrigin(access *Access) *Problem {
 			"use the node's own web UI; a reverse proxy must serve it over HTTPS, or pass the Host header unchanged (in nginx: proxy_set_header Host $http_host)")
 	}
 	host := strings.ToLower(strings.TrimSuffix(page.Hostname(), "."))
-	if _, err := netip.ParseAddr(host); err == nil || host == "localhost" || strings.HasSuffix(host, ".localhost") ||
-		slices.Contains(access.Names, host) || slices.Contains(access.OwnNames, host) {
+	loopback := host == "localhost" || strings.HasSuffix(host, ".localhost")
+	if _, err := netip.ParseAddr(host); err == nil || loopback || slices.Contains(access.Names, host) || slices.Contains(access.OwnNames, host) {
 		return nil
 	}
 	return Forbidden(fmt.Sprintf("%s is not a known host name of this node", host),

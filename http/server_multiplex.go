@@ -24,6 +24,7 @@ func (s *Server) getMultiplex(x *Exchange) error {
 	if !ok {
 		return BadRequest("This connection cannot be upgraded")
 	}
+
 	ctx := s.requests
 	for _, key := range []any{tlsConnKey{}, connectionKey{}} {
 		ctx = context.WithValue(ctx, key, x.Context().Value(key))
@@ -32,6 +33,7 @@ func (s *Server) getMultiplex(x *Exchange) error {
 	for _, name := range []string{"Connection", "Upgrade"} {
 		base.Header.Del(name)
 	}
+
 	conn, in, err := taker.Hijack()
 	if err != nil {
 		return err
@@ -41,6 +43,7 @@ func (s *Server) getMultiplex(x *Exchange) error {
 		_ = conn.Close()
 		return nil
 	}
+
 	reads := &consistentReads{s: s}
 	line := &multiplex.Server{
 		Base: base, Answer: reads.serve, Batcher: reads,

@@ -34,6 +34,7 @@ func (s *Server) getLocks(x *Exchange) error {
 	if err != nil {
 		return err
 	}
+
 	var response struct {
 		Locks []heldLock
 		// More is set if the limit has excluded locks. Partial is set if a node has not reported
@@ -56,6 +57,7 @@ func (s *Server) getLocks(x *Exchange) error {
 		retained = true
 		return v.RetainedLocks(prefix, add)
 	})
+
 	if err == nil && len(response.Locks) > 0 {
 		waiting := x.Store.Waiters(x.Context())
 		response.Partial = waiting.Partial
@@ -69,6 +71,7 @@ func (s *Server) getLocks(x *Exchange) error {
 	if err != nil {
 		return x.FailRead(&info, err)
 	}
+
 	x.ReadHeaders(&info, max(info.Revision, 1))
 	x.markHiddenKeys(prefix, info.Revision)
 	return x.ReplyValue(&response)

@@ -53,6 +53,7 @@ func (w *lockWaiter) attempt() (held, again bool, err error) {
 	place, left := [2]string{c.Key, c.Session}, make(chan struct{})
 	x.s.queued.Store(place, left)
 	defer x.s.queued.CompareAndDelete(place, left)
+
 	began := time.Now()
 	w.fresh = true
 	res, err := w.propose()
@@ -62,6 +63,7 @@ func (w *lockWaiter) attempt() (held, again bool, err error) {
 	if err != nil || res.OK || !c.Wait {
 		return res.OK, false, err
 	}
+
 	first := w.unlist == nil
 	if first {
 		w.unlist = x.noteWaiter(c.Key, c.Session)
@@ -73,6 +75,7 @@ func (w *lockWaiter) attempt() (held, again bool, err error) {
 	if w.fresh && !withdraws {
 		x.pending.deadline = time.Now().Add(max(time.Until(x.start.Add(command.LockFreshness)), 0) + freshnessRecheck)
 	}
+
 	dismissed := x.s.dismissal(command.ReadDefault)
 	if err := x.sleep(changed, dismissed, command.WithRoot(c, w.root)); err != nil {
 		return false, false, err
@@ -83,11 +86,14 @@ func (w *lockWaiter) attempt() (held, again bool, err error) {
 	if wake.IsClosed(dismissed) {
 		return false, false, x.dismiss()
 	}
+
 	rec, err := x.lockRecord(c.Key)
-	switch turn := rec.holder == c.Session && rec.modified > res.Revision; {
+	turn := rec.holder == c.Session && rec.modified > res.Revision
+	handedOver := turn && res.Queued && rec.restored <= res.Revision
+	switch {
 	case err != nil:
 		return false, false, err
-	case turn && res.Queued && !res.NeedsJournal && rec.restored <= res.Revision && needsNoClaim(began):
+	case handedOver && !res.NeedsJournal && needsNoClaim(began):
 		x.IndexHeader(rec.revision)
 		return true, false, nil
 	case !turn && w.fresh && withdraws:

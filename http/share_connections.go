@@ -124,6 +124,7 @@ func (x *Exchange) claimConnection() error {
 func mayBeRenewal(r *nethttp.Request) bool {
 	const largest = 32 << 10
 	q := r.URL.Query()
-	return r.Method == nethttp.MethodPut && r.ContentLength >= 0 && r.ContentLength <= largest &&
-		!q.Has(paramNames[ParamWait]) && !q.Has(paramNames[ParamAwait])
+	small := r.ContentLength >= 0 && r.ContentLength <= largest
+	waits := q.Has(paramNames[ParamWait]) || q.Has(paramNames[ParamAwait])
+	return r.Method == nethttp.MethodPut && small && !waits
 }

@@ -47,10 +47,12 @@ func (x *Exchange) visibleConditions(all []command.Condition) []command.Conditio
 	visible := make([]command.Condition, len(all))
 	for i, c := range all {
 		kind := condition.KindOf(c)
-		subject, cause := operator, operator || (agent && kind.Area == "locks") || (c.Node != "" && who.May(acl.Read, acl.Agent, c.Node))
+		seesArea := operator || (agent && kind.Area == "locks")
+		subject, cause := operator, seesArea || (c.Node != "" && who.May(acl.Read, acl.Agent, c.Node))
 		switch {
 		case !kind.Private:
-			cause = cause || kind.Area == "quorum" || kind.Area == "links" || kind.Area == "versions" || condition.IsUnreachable(c) // as in /v1/sites
+			publicArea := kind.Area == "quorum" || kind.Area == "links" || kind.Area == "versions"
+			cause = cause || publicArea || condition.IsUnreachable(c) // as in /v1/sites
 		case x.Root() != "":
 			subject, cause = false, false
 		case kind.Area == "limits": // the metrics name the same quotas and owners

@@ -69,6 +69,7 @@ func (x *Exchange) blockRead(t command.Target, o command.ReadOptions, evaluate f
 			lost = isLost(v, x.known, *index)
 			return err
 		}
+
 		sleeps := false
 		if x.pending.revision == 0 && o.Mode == command.ReadDefault && o.MinRevision == 0 {
 			info, sleeps = x.knowsLocally(evaluate, index)
@@ -79,8 +80,11 @@ func (x *Exchange) blockRead(t command.Target, o command.ReadOptions, evaluate f
 		if x.pending.revision == 0 {
 			x.pending.revision, x.pending.history = info.Revision, info.History
 		}
+
 		lost = lost || info.History != x.pending.history
-		if err == nil && x.knows(*index) && (lost || info.Oldest > x.pending.revision || (info.Revision < x.known && x.neverIssued(x.known))) {
+		wouldWait := err == nil && x.knows(*index)
+		replaced := lost || info.Oldest > x.pending.revision
+		if wouldWait && (replaced || (info.Revision < x.known && x.neverIssued(x.known))) {
 			// Stop waiting and respond at once, because the index cannot be trusted to show a
 			// change. There are two cases:
 			//
@@ -170,6 +174,7 @@ func (x *Exchange) readAndSleep(t command.Target, mode command.ReadMode, read fu
 	if stopping && mode != command.ReadStale && !x.s.knowsLeader() {
 		return false, command.ErrStopping // a read would wait for a leader in vain
 	}
+
 	changed, stop := x.Store.Watch(t)
 	defer stop()
 	var leaderless <-chan struct{}
@@ -178,10 +183,12 @@ func (x *Exchange) readAndSleep(t command.Target, mode command.ReadMode, read fu
 	} else if mode == command.ReadConsistent {
 		leaderless = x.s.readiness.cutOff.Wait()
 	}
+
 	index, err := read()
 	if err != nil || !x.knows(index) {
 		return false, err
 	}
+
 	x.pending.dismissed = x.s.dismissal(mode) // only now, because the read may have outlasted an outage
 	if x.read.locked {
 		defer x.noteWaiter(x.read.key, x.Query.Get(ParamSession))(0)
@@ -195,6 +202,7 @@ func (x *Exchange) readAndSleep(t command.Target, mode command.ReadMode, read fu
 	} else {
 		err = x.sleep(changed, leaderless, nil)
 	}
+
 	switch {
 	case err != nil:
 	case wake.IsClosed(x.pending.dismissed):

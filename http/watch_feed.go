@@ -77,6 +77,7 @@ func (s *Server) getFeed(x *Exchange, prefix string) error {
 	if err != nil {
 		return err
 	}
+
 	f.subsetChanged, f.stopWatching = x.watchSubset()
 	defer func() { f.stopWatching() }()
 	var applied uint64
@@ -98,6 +99,7 @@ func (s *Server) getFeed(x *Exchange, prefix string) error {
 	if err != nil {
 		return x.FailRead(&info, err)
 	}
+
 	f.History = info.History
 	x.ReadHeaders(&info, max(applied, 1))
 	x.oldestHeader(&info)
@@ -117,10 +119,12 @@ func (s *Server) getFeed(x *Exchange, prefix string) error {
 	x.noteStranded(nethttp.StatusOK)
 	x.Writer.WriteHeader(nethttp.StatusOK)
 	x.out = nil // the pooled buffer may be large
+
 	if reused {
 		_ = f.send(feed.AppendCompacted(nil, &info, true)) // the client may be gone
 		return nil
 	}
+
 	s.feeds.Join(&f.Cursor, applied)
 	defer s.feeds.Leave(&f.Cursor)
 	if err := f.run(); err != nil {
@@ -236,6 +240,7 @@ func (f *feedRequest) run() error {
 	if f.rejectUnknownPosition() {
 		return nil
 	}
+
 	due, stranded := time.Now().Add(f.interval), s.readiness.becameStranded.Wait()
 	silence := time.NewTimer(f.interval)
 	defer silence.Stop()
@@ -244,6 +249,7 @@ func (f *feedRequest) run() error {
 		if dismissed || wake.IsClosed(stranded) {
 			due, stranded = time.Now(), s.readiness.becameStranded.Wait()
 		}
+
 		buffer := feedBuffers.Get().(*[]byte)
 		f.noteSubsetChange()
 		b, caughtUp, err := f.gather((*buffer)[:0])
@@ -262,12 +268,14 @@ func (f *feedRequest) run() error {
 		} else if f.Tail == nil {
 			b = f.appendDelay(b, caughtUp)
 		}
+
 		if now := f.x.Identity(); now != who {
 			if note := f.rightsComments(who.Authorizer, now.Authorizer); note != "" && f.send([]byte(note)) != nil {
 				return nil
 			}
 			who = now
 		}
+
 		gone, some := false, len(b) > 0
 		if some {
 			gone = f.sendEvents(b) != nil
@@ -286,6 +294,7 @@ func (f *feedRequest) run() error {
 		case some, !caughtUp:
 			continue
 		}
+
 		token, err := f.x.watchToken()
 		if err != nil {
 			return nil // the client gets the error when it reconnects

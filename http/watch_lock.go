@@ -195,7 +195,8 @@ func (x *Exchange) readTarget(t command.Target, o command.ReadOptions, evaluate 
 	}
 	info, err := x.Store.Read(x.Context(), o, evaluate)
 	failed := errors.Is(err, command.ErrBehind) || errors.Is(err, command.ErrNoLeader)
-	if (failed && x.Query.Has(ParamIndex)) || (err == nil && mayBeStale && !o.Confirmed) {
+	recovered := err == nil && mayBeStale && !o.Confirmed
+	if (failed && x.Query.Has(ParamIndex)) || recovered {
 		x.s.mayBeStale.Store(failed)
 	}
 	return info, err

@@ -53,7 +53,9 @@ func (x *Exchange) idempotent(c command.Command) (command.Command, error) {
 func (x *Exchange) storedIdempotencyKey(key string, c command.Command) (string, error) {
 	scoped := func(scope string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(scope+"\x00"+key))) }
 	_, isSession := c.(*command.SessionCreate)
-	if who := x.Identity(); who != nil && (who.PerSite || (isSession && who.DependsOnSite())) && !who.IsForOneSite() {
+	who := x.Identity()
+	differsBySite := who != nil && (who.PerSite || (isSession && who.DependsOnSite()))
+	if differsBySite && !who.IsForOneSite() {
 		return scoped(who.Secret) + idempotencySuffix(x.s.status.Status().Site), nil
 	}
 	stored, token := key, ""

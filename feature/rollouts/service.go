@@ -71,10 +71,11 @@ func (ro *service) summaries() []rollout.Summary {
 
 // ServeRollouts carries out the request of one of this node's clients on the leader. See rollout.Engine.Serve.
 func (ro *service) ServeRollouts(ctx context.Context, q rollout.Request) ([]command.Rollout, error) {
+	describesRollout := q.Action == rollout.Plan || q.Action == rollout.Start
+	usesTolerance := describesRollout && (q.Spec.MaxFailures != "" || len(q.Spec.Exclude) > 0)
 	if level := ro.node.State().Level(); level != 0 && level < command.LevelFleets {
 		return nil, command.ErrCommandLevel.With("rollouts require protocol version %d, but a member supports only version %d", command.LevelFleets, level)
-	} else if level < command.LevelRolloutTolerance && (q.Action == rollout.Plan || q.Action == rollout.Start) &&
-		(q.Spec.MaxFailures != "" || len(q.Spec.Exclude) > 0) {
+	} else if level < command.LevelRolloutTolerance && usesTolerance {
 		return nil, command.ErrCommandLevel.With("--max-failures and --exclude (MaxFailures and Exclude in the API) require protocol version %d on all members",
 			command.LevelRolloutTolerance)
 	} else if q.Limited && level < command.LevelRolloutTolerance { // an older leader would ignore the limit

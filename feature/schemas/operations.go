@@ -103,7 +103,8 @@ func followsWrite(c command.Command, n int, key string) bool {
 		if n--; n < 0 {
 			break
 		}
-		if (op.Verb.Puts() || op.Verb.Deletes()) && (op.Key == key || (op.Verb.IsTree() && strings.HasPrefix(key, op.Key))) {
+		changesValues := op.Verb.Puts() || op.Verb.Deletes()
+		if changesValues && (op.Key == key || (op.Verb.IsTree() && strings.HasPrefix(key, op.Key))) {
 			return true
 		}
 	}

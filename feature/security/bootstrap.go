@@ -111,12 +111,14 @@ func (s *Service) bootstrapACL(x *http.Exchange) error {
 	if err != nil {
 		return err
 	}
+
 	t := bootstrapToken(acl.Hash(secret))
 	self := s.api.Status().Name
 	again, err := s.isResetRequested()
 	if err != nil {
 		return http.Forbidden("Permission denied: "+err.Error(), "run holdfast acl reset on a voter's host, and send the request to a voter")
 	}
+
 	at, err := x.ChangeSettings(s.api.Unguarded(), maxACLAttempts, func(v command.View) (*command.SettingsChange, error) {
 		before, err := acl.Bootstrapped(v)
 		if err == nil && (before > 0 || s.cfg.Initial != nil) && !again {
@@ -140,6 +142,7 @@ func (s *Service) bootstrapACL(x *http.Exchange) error {
 	if again {
 		s.clearReset()
 	}
+
 	t.Revisions = acl.Revisions{Create: at, Modify: at}
 	reply := tokenReplyOf(t, map[string]string{acl.ManagementPolicy: "global-management"}, nil)
 	reply.SecretID = secret

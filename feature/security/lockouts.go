@@ -118,9 +118,9 @@ func (s *Service) putJoinToken(l Lockouts, x *http.Exchange) (any, error) {
 	if err := decodeAdmission(x, &t); err != nil {
 		return nil, err
 	}
+	knownRole := t.Role == command.RoleVoter || t.Role == command.RoleLearner || t.Role == command.RoleEdge
 	switch {
-	case !siterules.NamePattern.MatchString(t.ID) || !siterules.NamePattern.MatchString(t.Site) || t.Expires.IsZero() ||
-		(t.Role != command.RoleVoter && t.Role != command.RoleLearner && t.Role != command.RoleEdge):
+	case !siterules.NamePattern.MatchString(t.ID) || !siterules.NamePattern.MatchString(t.Site) || t.Expires.IsZero() || !knownRole:
 		return nil, http.BadRequest("ID, Site, Role and Expires must be set to the values of the join token")
 	case t.UsedBy != "" || t.UsedKey != "":
 		return nil, http.BadRequest("UsedBy and UsedKey are read-only")

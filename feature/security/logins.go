@@ -37,6 +37,7 @@ func (s *Service) postLogin(x *http.Exchange) error {
 	if err := decodeACLBody(x, "Login request", &r); err != nil {
 		return err
 	}
+
 	method, named, _ := strings.Cut(r.AuthMethod, "@")
 	l := provenance.Login{AuthMethod: method, BearerToken: strings.TrimSpace(r.BearerToken), Meta: r.Meta}
 	if why := invalidLogin(l); why != "" {
@@ -48,6 +49,7 @@ func (s *Service) postLogin(x *http.Exchange) error {
 	if named != "" && !siterules.NamePattern.MatchString(named) {
 		return http.BadRequest("Invalid login: the text after the @ in AuthMethod is not the name of a site")
 	}
+
 	site, err := x.CheckLoginSite(named, &l)
 	if err != nil {
 		return err
@@ -66,6 +68,7 @@ func (s *Service) postLogin(x *http.Exchange) error {
 		}
 		return err
 	}
+
 	// A client that tracks its site can then learn it from a saved secret, even after the token has expired.
 	if reply.PerSite || named != "" || (len(reply.Sites) > 0 && site.IsTracked()) {
 		reply.SecretID += "@" + s.api.Status().Site
@@ -140,6 +143,7 @@ func (s *Service) logIn(ctx context.Context, l provenance.Login) (*tokenReply, e
 	if why := invalidLogin(l); why != "" {
 		return nil, command.ErrForbidden.With("%s", why).Because(command.ReasonLoginDenied)
 	}
+
 	var m *acl.AuthMethod
 	err := s.api.ReadTokens(ctx, true, func(v command.View) (err error) {
 		m, err = acl.AuthMethodByName(v, l.AuthMethod)
@@ -154,6 +158,7 @@ func (s *Service) logIn(ctx context.Context, l provenance.Login) (*tokenReply, e
 		// Among a token's sites, it could be taken for a pattern.
 		return nil, command.ErrForbidden.With("auth method %q binds tokens to the site of the login, and %.80q is not a site name", m.Name, l.Site)
 	}
+
 	config, err := login.ParseConfig(m.Config)
 	if err != nil {
 		return nil, command.ErrCorrupt.With("auth method %q: %v", m.Name, err)
@@ -163,11 +168,13 @@ func (s *Service) logIn(ctx context.Context, l provenance.Login) (*tokenReply, e
 	if err != nil {
 		return nil, err
 	}
+
 	secret, term := http.NewUUID(), s.api.Status().Term
 	unbound := newLoginToken(m, claims, l, secret)
 	if err := s.api.AdmitLogin(&unbound); err != nil {
 		return nil, err
 	}
+
 	var (
 		t       acl.Token
 		reply   tokenReply
@@ -196,6 +203,7 @@ func (s *Service) logIn(ctx context.Context, l provenance.Login) (*tokenReply, e
 	if refused {
 		return &reply, nil
 	}
+
 	if err := s.storeLogin(ctx, &t, version); err != nil {
 		return nil, err
 	}

@@ -62,6 +62,7 @@ func (r *methodReply) parse() (*acl.AuthMethod, *login.Config, error) {
 	invalid := func(format string, args ...any) (*acl.AuthMethod, *login.Config, error) {
 		return nil, nil, http.BadRequest("Invalid Auth Method: " + fmt.Sprintf(format, args...))
 	}
+
 	m := &acl.AuthMethod{
 		Name: r.Name, Type: r.Type, DisplayName: r.DisplayName, Description: r.Description, MaxTokenTTL: time.Duration(r.MaxTokenTTL),
 		TokenLocality: r.TokenLocality, TokenNameFormat: r.TokenNameFormat,
@@ -72,6 +73,7 @@ func (r *methodReply) parse() (*acl.AuthMethod, *login.Config, error) {
 	if r.TokenRateLimit != nil {
 		m.TokenRateLimit = *r.TokenRateLimit
 	}
+
 	switch {
 	case !isMethodName(m.Name):
 		return invalid("invalid Name %q. Only alphanumeric characters, '-' and '_' are allowed, up to %d of them", m.Name, maxMethodName)
@@ -88,6 +90,7 @@ func (r *methodReply) parse() (*acl.AuthMethod, *login.Config, error) {
 	case m.TokenRateLimit != 0 && m.TokenRateLimit < http.MinTokenRate:
 		return invalid("TokenRateLimit must be 0, or at least %g requests per second", http.MinTokenRate)
 	}
+
 	config, err := login.ParseConfig(r.Config)
 	if err != nil {
 		return invalid("Config: %v", err)
@@ -157,6 +160,7 @@ func (s *Service) putAuthMethod(x *http.Exchange) error {
 		return err
 	}
 	x.NoteObject(m.Name, m.DisplayName)
+
 	var warnings []string
 	at, err := s.changeGrants(x, func(v command.View) (*command.SettingsChange, error) {
 		if err := http.CheckSupport(v, command.LevelLogins, "auth methods"); err != nil {
@@ -176,6 +180,7 @@ func (s *Service) putAuthMethod(x *http.Exchange) error {
 		case name != "" || !errors.Is(err, acl.ErrNotFound):
 			return nil, missing("auth method", err)
 		}
+
 		if err := x.CheckCAS(m.Modify); err != nil {
 			return nil, err
 		}
@@ -184,6 +189,7 @@ func (s *Service) putAuthMethod(x *http.Exchange) error {
 				return nil, err
 			}
 		}
+
 		rules, err := acl.BindingRules(v, m.Name)
 		if err != nil {
 			return nil, err
@@ -194,12 +200,14 @@ func (s *Service) putAuthMethod(x *http.Exchange) error {
 					Advise("change or delete that rule first")
 			}
 		}
+
 		warnings = openRules(v, m)
 		return acl.PutAuthMethod(v, m)
 	})
 	if err != nil {
 		return err
 	}
+
 	m.Modify = at
 	m.Create = cmp.Or(m.Create, at)
 	reply := methodReplyOf(m)
@@ -231,6 +239,7 @@ func (s *Service) deleteAuthMethod(x *http.Exchange) error {
 			if err != nil {
 				return nil, missing("auth method", err)
 			}
+
 			c, more, err := acl.DeleteLogins(v, name)
 			if err != nil || more {
 				return c, err
@@ -238,6 +247,7 @@ func (s *Service) deleteAuthMethod(x *http.Exchange) error {
 			if done = deleted; done {
 				return unlessEmpty(c), nil
 			}
+
 			deleting = true
 			rest, err := acl.DeleteAuthMethod(v, name)
 			if err != nil {
@@ -311,10 +321,12 @@ func (s *Service) putBindingRule(x *http.Exchange) error {
 	if err != nil {
 		return err
 	}
+
 	b := &acl.BindingRule{ID: id, AuthMethod: r.AuthMethod, Description: r.Description, Selector: r.Selector, BindType: r.BindType, BindName: r.BindName}
 	b.PerSite = siterules.HasSitePlaceholder(b.BindName)
 	b.ID = cmp.Or(b.ID, http.NewUUID())
 	x.NoteObject(b.ID, b.BindName)
+
 	var warning string
 	at, err := s.changeGrants(x, func(v command.View) (*command.SettingsChange, error) {
 		if id != "" {
@@ -328,6 +340,7 @@ func (s *Service) putBindingRule(x *http.Exchange) error {
 			}
 			b.Revisions = old.Revisions
 		}
+
 		if err := x.CheckCAS(b.Modify); err != nil {
 			return nil, err
 		}
@@ -342,6 +355,7 @@ func (s *Service) putBindingRule(x *http.Exchange) error {
 	if err != nil {
 		return err
 	}
+
 	b.Modify = at
 	b.Create = cmp.Or(b.Create, at)
 	reply := bindingReplyOf(b)

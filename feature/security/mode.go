@@ -27,6 +27,7 @@ func (s *Service) putACLMode(x *http.Exchange) error {
 	if !wanted.Mode.Valid() {
 		return http.BadRequest(`Mode must be "off", "allow" or "deny"`)
 	}
+
 	self := s.api.Status().Name
 	edges, edgesErr := s.listEdges(x, http.AllSites)
 	_, err := x.ChangeSettings(x.Store, maxACLAttempts, func(v command.View) (*command.SettingsChange, error) {
@@ -35,6 +36,7 @@ func (s *Service) putACLMode(x *http.Exchange) error {
 		if err := cmp.Or(err, membersErr, http.CheckSupport(v, command.LevelFleets, "an ACL mode for the whole cluster")); err != nil {
 			return nil, err
 		}
+
 		x.NoteObject("", string(wanted.Mode))
 		relaxes := wanted.Mode.Compare(setting.Mode) < 0
 		setting.Mode, setting.ChosenAt = wanted.Mode, v.Revision()+1
@@ -46,6 +48,7 @@ func (s *Service) putACLMode(x *http.Exchange) error {
 				Hint: "first restart these nodes without --acl; the cluster keeps its mode in the meantime",
 			}
 		}
+
 		return &command.SettingsChange{Changes: []command.SettingChange{putACLSetting(setting, at)}}, x.ReviewIn(v, func(p *command.Plan) error {
 			noteUnlistedNodes(p, edgesErr)
 			for _, e := range edges {

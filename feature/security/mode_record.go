@@ -48,6 +48,7 @@ func (s *Service) recordACLFlags(ctx context.Context) error {
 	if s.api.IsEdge() {
 		return nil
 	}
+
 	v, err := s.cfg.View()
 	if err != nil {
 		return err
@@ -57,6 +58,7 @@ func (s *Service) recordACLFlags(ctx context.Context) error {
 	members, membersErr := v.Members()
 	keys, _, sizeErr := v.TreeSize("")
 	v.Close()
+
 	flags := s.api.ACLFlags()
 	switch err := cmp.Or(err, firstErr, membersErr, sizeErr); {
 	case err != nil:
@@ -67,6 +69,7 @@ func (s *Service) recordACLFlags(ctx context.Context) error {
 	case keys == 0 || !command.AllSupport(members, command.LevelFleets):
 		return errNothingToRecord
 	}
+
 	name, next := s.api.Status().Name, setting
 	if first > 0 && next.Mode == "" && !next.WasEnforced && !flags.Enforces() {
 		if next.WasEnforced, err = s.wereACLsEnforced(setting); err != nil {
@@ -81,6 +84,7 @@ func (s *Service) recordACLFlags(ctx context.Context) error {
 	if next.Flags[name] == "" || reflect.DeepEqual(next, setting) {
 		return nil
 	}
+
 	change := putACLSetting(next, at)
 	if first == 0 && len(next.StricterThan(command.ACLAllow)) == 0 {
 		change.Value, change.Delete = nil, true

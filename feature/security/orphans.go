@@ -77,8 +77,10 @@ func (s *Service) findOrphans(v command.View) (ids []string, err error) {
 	for _, session := range endless {
 		mayUse := func(accessor string) bool {
 			who, err := s.api.Tokens().ByAccessor(v, accessor)
-			return !errors.Is(err, acl.ErrNotFound) &&
-				(err != nil || (!who.Expired(s.api.Tokens().Time()) && (who.DependsOnSite() || who.May(acl.Write, acl.Session, session.Node))))
+			if err != nil {
+				return !errors.Is(err, acl.ErrNotFound)
+			}
+			return !who.Expired(s.api.Tokens().Time()) && (who.DependsOnSite() || who.May(acl.Write, acl.Session, session.Node))
 		}
 		if creator := acl.CreatorOf(v, session.ID); creator != nil && isIdle(v, session.ID) &&
 			!slices.ContainsFunc(accessors[creator.Accessor.Owner()], mayUse) {

@@ -65,6 +65,7 @@ func (s *Service) authorizeAll(x *http.Exchange) error {
 	if err := s.findExposures(x, asked); err != nil {
 		return err
 	}
+
 	who, callerRoot := x.Identity(), ""
 	if accessor := strings.ToLower(x.Query.Get(http.ParamAccessor)); accessor != "" && accessor != who.Accessor {
 		var err error
@@ -83,17 +84,20 @@ func (s *Service) authorizeAll(x *http.Exchange) error {
 			return err
 		}
 	}
+
 	own := who == x.Identity()
 	who, site, valid, err := s.identityAtAskedSite(x, who)
 	if err != nil {
 		return err
 	}
+
 	// The mirrors are optional information, so a failure to read them is ignored.
 	var mirrors []remotecopy.Owned
 	_, _ = s.api.Unguarded().Read(x.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (err error) {
 		mirrors, err = remotecopy.Mirrors(v)
 		return err
 	})
+
 	for i := range asked {
 		a := &asked[i]
 		r, prefix, known := acl.ResourceNamed(a.Resource)
@@ -104,6 +108,7 @@ func (s *Service) authorizeAll(x *http.Exchange) error {
 		if !known && !acl.IsConsulOnly(a.Resource) {
 			return http.BadRequest(fmt.Sprintf("Invalid resource %q: must be key, key_prefix, session, agent, operator or acl", a.Resource))
 		}
+
 		a.Site = site
 		if !valid {
 			a.Allow, a.Why = false, "the token is not valid at site "+site
@@ -113,6 +118,7 @@ func (s *Service) authorizeAll(x *http.Exchange) error {
 			// The resource exists only in Consul, so access is denied.
 			continue
 		}
+
 		if r == acl.Key {
 			// Leading slashes are ignored, as in all other requests.
 			a.Segment = callerRoot + strings.TrimLeft(a.Segment, "/")
@@ -127,6 +133,7 @@ func (s *Service) authorizeAll(x *http.Exchange) error {
 				continue
 			}
 		}
+
 		d := who.Decide(access, r, a.Segment)
 		if prefix {
 			d = who.DecideTree(access, r, a.Segment)

@@ -146,9 +146,11 @@ func (s *Service) putPolicy(x *http.Exchange) error {
 	if err != nil {
 		return err
 	}
+
 	p := &acl.Policy{ID: id, Name: r.Name, Description: r.Description, Rules: r.Rules, Datacenters: r.Datacenters, PerSite: acl.UsesSite(rules)}
 	p.ID = cmp.Or(p.ID, http.NewUUID())
 	x.NoteObject(p.ID, p.Name)
+
 	var wasLiteral bool
 	var renamed []string
 	at, err := s.changeGrants(x, func(v command.View) (_ *command.SettingsChange, err error) {
@@ -167,6 +169,7 @@ func (s *Service) putPolicy(x *http.Exchange) error {
 		} else if err != nil && !errors.Is(err, acl.ErrNotFound) {
 			return nil, err
 		}
+
 		c := acl.PutPolicy(old, p)
 		if old != nil {
 			if renamed, err = renameInRules(v, c, "policy", old.Name, p.Name); err != nil {
@@ -178,6 +181,7 @@ func (s *Service) putPolicy(x *http.Exchange) error {
 	if err != nil {
 		return err
 	}
+
 	p.Modify = at
 	p.Create = cmp.Or(p.Create, at)
 	if wasLiteral && p.PerSite {
@@ -280,6 +284,7 @@ func (s *Service) putRole(x *http.Exchange) error {
 	if err != nil {
 		return err
 	}
+
 	role := &acl.Role{
 		ID: id, Name: r.Name, Description: r.Description,
 		Identities: identitiesOf(map[string]json.RawMessage{
@@ -290,6 +295,7 @@ func (s *Service) putRole(x *http.Exchange) error {
 	}
 	role.ID = cmp.Or(role.ID, http.NewUUID())
 	x.NoteObject(role.ID, role.Name)
+
 	var policies map[string]string
 	at, err := s.changeGrants(x, func(v command.View) (_ *command.SettingsChange, err error) {
 		var old *acl.Role
@@ -310,6 +316,7 @@ func (s *Service) putRole(x *http.Exchange) error {
 		if role.Policies, err = policyIDs(v, r.Policies); err != nil {
 			return nil, err
 		}
+
 		c := acl.PutRole(old, role)
 		if old != nil {
 			if _, err := renameInRules(v, c, "role", old.Name, role.Name); err != nil {
@@ -322,6 +329,7 @@ func (s *Service) putRole(x *http.Exchange) error {
 	if err != nil {
 		return err
 	}
+
 	role.Modify = at
 	role.Create = cmp.Or(role.Create, at)
 	return x.ReplyValue(roleReplyOf(role, policies))

@@ -26,6 +26,7 @@ func (s *Service) addRoutes() {
 		Edge:      true,
 		NeedsACLs: true,
 	})
+
 	s.api.Handle("GET", "/v1/acl/token/*id", s.getToken, http.RuleData, http.Options{Params: http.ParamsOfReads, Edge: true, NeedsACLs: true})
 	s.api.Handle("PUT", "/v1/acl/token/*id", s.putToken, http.RuleACLWrite, http.Options{
 		Effects:   http.CheckedOnRequest,
@@ -43,9 +44,11 @@ func (s *Service) addRoutes() {
 		Params:    http.ParamsOfReads | http.ParamSet(http.ParamPolicy, http.ParamRole, http.ParamServiceName, http.ParamAuthMethod),
 		NeedsACLs: true,
 	})
+
 	// Logins are too frequent for any log but the audit log.
 	s.api.Handle("POST", "/v1/acl/login", s.postLogin, http.RuleOpen, http.Options{Edge: true, NeedsACLs: true, Audit: true, Action: http.LoggedElsewhere})
 	s.api.Handle("POST", "/v1/acl/logout", s.postLogout, http.RuleOpen, http.Options{Edge: true, NeedsACLs: true, Audit: true, Action: http.LoggedElsewhere})
+
 	s.api.Handle("GET", "/v1/acl/policy/*id", s.getPolicy, http.RuleACLRead, http.Options{Params: http.ParamsOfReads, NeedsACLs: true})
 	s.api.Handle("PUT", "/v1/acl/policy/*id", s.putPolicy, http.RuleACLWrite, http.Options{
 		Effects:   http.CheckedOnRequest,
@@ -62,6 +65,7 @@ func (s *Service) addRoutes() {
 	s.api.Handle("GET", "/v1/acl/policies", s.getPolicies, http.RuleACLRead, http.Options{
 		Params: http.ParamsOfReads | http.ParamSet(http.ParamPolicy), NeedsACLs: true,
 	})
+
 	s.api.Handle("GET", "/v1/acl/role/*id", s.getRole, http.RuleACLRead, http.Options{Params: http.ParamsOfReads, NeedsACLs: true})
 	s.api.Handle("PUT", "/v1/acl/role/*id", s.putRole, http.RuleACLWrite, http.Options{
 		Effects:   http.CheckedOnRequest,
@@ -78,6 +82,7 @@ func (s *Service) addRoutes() {
 	s.api.Handle("GET", "/v1/acl/roles", s.getRoles, http.RuleACLRead, http.Options{
 		Params: http.ParamsOfReads | http.ParamSet(http.ParamPolicy), NeedsACLs: true,
 	})
+
 	s.api.Handle("GET", "/v1/acl/auth-method/*name", s.getAuthMethod, http.RuleACLRead, http.Options{Params: http.ParamsOfReads, NeedsACLs: true})
 	s.api.Handle("PUT", "/v1/acl/auth-method/*name", s.putAuthMethod, http.RuleACLWrite, http.Options{
 		Effects:   http.CheckedOnRequest,
@@ -92,6 +97,7 @@ func (s *Service) addRoutes() {
 		Action:    "deleted an auth method and its tokens",
 	})
 	s.api.Handle("GET", "/v1/acl/auth-methods", s.getAuthMethods, http.RuleACLRead, http.Options{Params: http.ParamsOfReads, NeedsACLs: true})
+
 	s.api.Handle("GET", "/v1/acl/binding-rule/*id", s.getBindingRule, http.RuleACLRead, http.Options{Params: http.ParamsOfReads, NeedsACLs: true})
 	s.api.Handle("PUT", "/v1/acl/binding-rule/*id", s.putBindingRule, http.RuleACLWrite, http.Options{
 		Effects:   http.CheckedOnRequest,
@@ -108,6 +114,7 @@ func (s *Service) addRoutes() {
 	s.api.Handle("GET", "/v1/acl/binding-rules", s.getBindingRules, http.RuleACLRead, http.Options{
 		Params: http.ParamsOfReads | http.ParamSet(http.ParamAuthMethod), NeedsACLs: true,
 	})
+
 	readMode := func(v command.View) (command.ACLStatus, error) { return acl.Status(v) }
 	s.api.Handle("GET", http.ACLModePath, http.SettingsHandler(readMode), http.RuleToken, http.Options{Params: http.ParamsOfConsistency, Edge: true})
 	s.api.Handle("PUT", http.ACLModePath, s.putACLMode, http.RuleACLWrite, http.Options{Effects: http.AlwaysChecked, Action: "changed the cluster's ACL mode"})
@@ -122,16 +129,19 @@ func (s *Service) addRoutes() {
 		Idempotent: true,
 		Action:     "changed whether TLS between nodes is required",
 	})
+
 	s.api.Handle("GET", readmissionsPath, http.SettingsHandler(listReadmissions), http.RuleOperatorRead, http.Options{Params: http.ParamsOfConsistency})
 	s.api.Handle("PUT", readmissionsPath, s.lockoutHandler(putReadmission), http.RuleOperatorWrite, http.Options{Action: "readmitted a node or site"})
 	s.api.Handle("DELETE", "/v1/operator/readmissions/*name", s.lockoutHandler(deleteReadmission), http.RuleOperatorWrite, http.Options{
 		Action: "cancelled a readmission",
 	})
+
 	s.api.Handle("GET", lockoutsPath, http.SettingsHandler(listLockouts), http.RuleOperatorRead, http.Options{Params: http.ParamsOfConsistency})
 	s.api.Handle("PUT", lockoutsPath, s.lockoutHandler(s.putLockout), http.RuleOperatorWrite, http.Options{
 		Effects: http.AlwaysChecked, Action: "an operator added a lockout",
 	})
 	s.api.Handle("DELETE", "/v1/operator/lockouts/*name", s.lockoutHandler(deleteLockout), http.RuleOperatorWrite, http.Options{Action: "lifted a lockout"})
+
 	s.api.Handle("GET", joinTokensPath, http.SettingsHandler(s.listJoinTokens), http.RuleOperatorRead, http.Options{Params: http.ParamsOfConsistency})
 	s.api.Handle("PUT", joinTokensPath, s.lockoutHandler(s.putJoinToken), http.RuleOperatorWrite, http.Options{Action: http.LoggedElsewhere})
 	s.api.Handle("DELETE", "/v1/operator/join-tokens/*id", s.lockoutHandler(deleteJoinToken), http.RuleOperatorWrite, http.Options{

@@ -173,6 +173,7 @@ func (r *tokenRequest) apply(v command.View, t *acl.Token, now time.Time) (err e
 	if r.Rules != "" {
 		return http.BadRequest("Invalid token: a token cannot have Rules").Advise("put the rules in a policy, and add that policy to the token")
 	}
+
 	if err := r.applySites(v, t); err != nil {
 		return err
 	}
@@ -199,12 +200,14 @@ func (r *tokenRequest) apply(v command.View, t *acl.Token, now time.Time) (err e
 	if err := r.applyCertificates(v, t); err != nil {
 		return err
 	}
+
 	t.Description, t.Local = r.Description, r.Local
 	t.Identities = identitiesOf(map[string]json.RawMessage{
 		"ServiceIdentities": r.ServiceIdentities,
 		"NodeIdentities":    r.NodeIdentities,
 		"TemplatedPolicies": r.TemplatedPolicies,
 	})
+
 	switch {
 	case r.ExpirationTTL != 0 && r.ExpirationTime != nil:
 		return http.BadRequest("Invalid token: only one of ExpirationTTL and ExpirationTime may be given")
@@ -228,8 +231,9 @@ func (r *tokenRequest) differsFrom(v command.View, t *acl.Token) bool {
 		return true
 	}
 	differ := func(given, has []string) bool { return len(given) > 0 && !slices.Equal(given, has) }
-	return differ(asked.Policies, t.Policies) || differ(asked.Roles, t.Roles) || differ(asked.Sites, t.Sites) ||
-		differ(rangesOf(asked.Addresses), rangesOf(t.Addresses)) || !asked.Expires.Equal(t.Expires) || asked.RateLimit != t.RateLimit
+	otherRights := differ(asked.Policies, t.Policies) || differ(asked.Roles, t.Roles)
+	otherBindings := differ(asked.Sites, t.Sites) || differ(rangesOf(asked.Addresses), rangesOf(t.Addresses))
+	return otherRights || otherBindings || !asked.Expires.Equal(t.Expires) || asked.RateLimit != t.RateLimit
 }
 
 // applyRoot sets the root prefix of a new token. The root of an existing token cannot be changed.
@@ -431,6 +435,7 @@ func (s *Service) putToken(x *http.Exchange) error {
 	if accessor != "" && r.AccessorID != "" && !clone && !strings.EqualFold(accessor, r.AccessorID) {
 		return http.BadRequest(fmt.Sprintf("Token Accessor ID in URL and payload do not match: %s and %s", accessor, r.AccessorID))
 	}
+
 	var (
 		now    = s.api.Tokens().Time().UTC()
 		secret string // only this response reveals it
@@ -459,6 +464,7 @@ func (s *Service) putToken(x *http.Exchange) error {
 		c := acl.PutToken(nil, t)
 		return c, acl.Sweep(v, now, c)
 	}
+
 	at, err := s.changeGrants(x, func(v command.View) (c *command.SettingsChange, err error) {
 		var old *acl.Token
 		if accessor != "" {
@@ -471,6 +477,7 @@ func (s *Service) putToken(x *http.Exchange) error {
 		} else if err = x.CheckCAS(0); err != nil {
 			return nil, err
 		}
+
 		switch {
 		case clone && r.differsFrom(v, old):
 			return nil, http.BadRequest("Invalid Token: a clone has the access and the lifetime of the original, and only its Description can be set").
@@ -505,6 +512,7 @@ func (s *Service) putToken(x *http.Exchange) error {
 	if err != nil {
 		return err
 	}
+
 	x.NoteObject(t.Accessor, t.Description)
 	shown := reply.(*tokenReply)
 	shown.ModifyIndex = at

@@ -154,7 +154,8 @@ func keepsOrGivesUp(op *command.TxnOp, rec *command.Record) bool {
 		return op.TTL == 0 || op.TTL == rec.TTL
 	}
 	locked := rec.Session != "" && rec.Session == op.Session
-	return renewal.RenewsOrReleases(op, rec) || (locked && ((op.Verb == command.VerbUnlock && len(op.Value) <= smallWrite) || bytes.Equal(op.Value, rec.Value)))
+	smallUnlock := op.Verb == command.VerbUnlock && len(op.Value) <= smallWrite
+	return renewal.RenewsOrReleases(op, rec) || (locked && (smallUnlock || bytes.Equal(op.Value, rec.Value)))
 }
 
 // refresh updates the ledger, as far as a write can wait for that.

@@ -92,6 +92,7 @@ func (a api) changeQuota(x *http.Exchange, limits command.QuotaLimits, described
 	if err := http.CheckKey(prefix); err != nil {
 		return err
 	}
+
 	c := &command.QuotaSet{Prefix: prefix, Limits: limits}
 	// A quota that an earlier version has stored can be removed, whatever its prefix is.
 	if limits != (command.QuotaLimits{}) {
@@ -104,6 +105,7 @@ func (a api) changeQuota(x *http.Exchange, limits command.QuotaLimits, described
 			return http.BadRequest("Invalid quota: " + err.Error()).Advise("a quota for each site has a prefix such as shops/{site}/")
 		}
 	}
+
 	setting := command.SettingsOfQuotas + prefix
 	revision, err := x.CheckSettingCAS(setting)
 	if err != nil {
@@ -112,6 +114,7 @@ func (a api) changeQuota(x *http.Exchange, limits command.QuotaLimits, described
 	if x.Query.Has(http.ParamCAS) {
 		c.CAS = &revision
 	}
+
 	x.NoteObject(prefix, described)
 	if x.Auditing() {
 		x.NoteChange("quota", a.quotaForAudit(x, prefix), limitsForAudit(limits))
@@ -123,6 +126,7 @@ func (a api) changeQuota(x *http.Exchange, limits command.QuotaLimits, described
 		_, err := x.CheckSettingCAS(setting)
 		return cmp.Or(err, impossible)
 	}
+
 	x.LogAction("changed a quota", "prefix", prefix, "now", described)
 	return x.ReplyValue(true)
 }

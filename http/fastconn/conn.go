@@ -76,6 +76,7 @@ func (c *conn) readHead() parseResult {
 	if first {
 		least, limit, c.first = 1, c.s.cfg.ReadHeaderTimeout, false
 	}
+
 	var by time.Time
 	if c.to-c.from < least {
 		by = time.Now().Add(limit)
@@ -93,6 +94,7 @@ func (c *conn) readHead() parseResult {
 			by = time.Time{}
 		}
 	}
+
 	for {
 		size, v := c.head.parse(c.s, c.in[c.from:c.to])
 		if v == supported {

@@ -132,7 +132,8 @@ func (h *head) parseRequest(s *Server, line []byte) bool {
 	}
 	for _, c := range target {
 		// Leave escapes for net/http to decode or reject.
-		if c <= ' ' || c > '~' || c == '%' || c == '#' || c == '+' {
+		unprintable := c <= ' ' || c > '~'
+		if unprintable || c == '%' || c == '#' || c == '+' {
 			return false
 		}
 	}

@@ -63,8 +63,8 @@ func beforeLast(s, separator string) string {
 
 // isFailing reports whether a program's last report is a failure, even if it has fallen silent since.
 func isFailing(rep command.SiteReport) bool {
-	return rep.State == command.SiteFailed ||
-		(rep.State == command.SiteSilent && rep.FailedIndex >= max(rep.Index, 1) && (rep.Reason != "" || rep.Failure == ""))
+	failedLast := rep.FailedIndex >= max(rep.Index, 1) && (rep.Reason != "" || rep.Failure == "")
+	return rep.State == command.SiteFailed || (rep.State == command.SiteSilent && failedLast)
 }
 
 // replaces reports whether next is the program of old on another host or node: it began after old's last report.

@@ -44,7 +44,8 @@ func (d *round) priorFailure(r *record, site string) string {
 	reports := d.healthReports(r, site)
 	rec, written := r.sites[site]
 	for _, rep := range reports {
-		if ((!written && isFailing(rep)) || (written && rec.alreadyFailing(rep, reports))) && !rec.isLeftOver(rep, reports) {
+		failedBefore := (!written && isFailing(rep)) || (written && rec.alreadyFailing(rep, reports))
+		if failedBefore && !rec.isLeftOver(rep, reports) {
 			return describePriorFailure(rep)
 		}
 	}

@@ -183,6 +183,7 @@ func (d *round) tally(r *record, forecast map[int][]string) (tally, error) {
 			t.failed.add(site)
 			continue
 		}
+
 		v, err := d.assess(r, site)
 		if err != nil {
 			return t, err
@@ -198,6 +199,7 @@ func (d *round) tally(r *record, forecast map[int][]string) (tally, error) {
 			}
 			continue
 		}
+
 		t.size++
 		if t.holdup == "" && v.state != command.SiteApplied && !v.checking {
 			t.holdup = site + ": " + cmp.Or(v.reason, "it is offline")
@@ -214,6 +216,7 @@ func (d *round) tally(r *record, forecast map[int][]string) (tally, error) {
 			t.offline++
 		}
 	}
+
 	if t.size == 0 && t.alreadyFailing > 0 {
 		t.holdup = "its sites were already failing, and none has recovered with the version"
 	} else if t.size == 0 {

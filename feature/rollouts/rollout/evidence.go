@@ -106,8 +106,8 @@ func (s *state) findChanged(r *record, site string, matches func(name string) bo
 	}
 	for _, keys := range []version{given, previous} {
 		for name := range keys {
-			if name != "" && (first == "" || name < first) && matches(name) &&
-				(r.sites[site].Previous == r.Version || !keyplan.Same(given[name], previous[name])) {
+			sortsFirst := name != "" && (first == "" || name < first)
+			if sortsFirst && matches(name) && (r.sites[site].Previous == r.Version || !keyplan.Same(given[name], previous[name])) {
 				first = name
 			}
 		}
@@ -238,6 +238,7 @@ func (d *round) weighReports(r *record, site string, p *siteProgress) (verdict, 
 	var once string    // a program that does not repeat its report
 	var skipped string // a program that has not reported the version, and may never run again
 	var prior string   // a failure that says nothing about the version
+
 	for _, want := range rec.stopped(reports) {
 		if first, err := d.firstIndex(r, site, want.Prefix); err != nil {
 			return v, err
@@ -245,6 +246,7 @@ func (d *round) weighReports(r *record, site string, p *siteProgress) (verdict, 
 			v.reason = want.Name + " has stopped reporting"
 		}
 	}
+
 	for _, rep := range reports {
 		first, err := d.firstIndex(r, site, rep.Prefix)
 		if err == nil && first != 0 && p.index > rec.Index { // the keys were changed, and changed back
@@ -276,6 +278,7 @@ func (d *round) weighReports(r *record, site string, p *siteProgress) (verdict, 
 			v.reason = reporter(rep) + " has stopped reporting"
 		}
 	}
+
 	switch {
 	case v.reason != "":
 	case prior != "", !applied && rec.onlyFailing():

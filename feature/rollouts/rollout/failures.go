@@ -30,11 +30,13 @@ func (d *round) noteFailures(r *record) ([]*step, error) {
 	if r.Unchanged {
 		return nil, nil
 	}
+
 	var from uint64
 	if r.Recovery != d.recovery {
 		// An earlier failure may concern a version that the recovery has removed. A promotion reuses no index.
 		from = max(d.view.Restored(), d.view.Advanced())
 	}
+
 	var changes []command.SettingChange
 	var cause, canary string
 	failed := 0
@@ -56,6 +58,7 @@ func (d *round) noteFailures(r *record) ([]*step, error) {
 			changes = append(changes, r.putSite(site, rec))
 		}
 	}
+
 	allowed, err := allowedFailures(r.MaxFailures, len(r.sites))
 	if changes == nil || err != nil {
 		return nil, err

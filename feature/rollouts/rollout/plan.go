@@ -149,6 +149,7 @@ func (s *state) plan(q Request) (*plan, error) {
 		return nil, obstacleError{err}
 	}
 	spec.MinReports = cmp.Or(spec.MinReports, defaultMinReports)
+
 	p := &plan{changes: map[string]command.RolloutTarget{}, previous: map[string]bool{}, record: record{
 		Rollout:  command.Rollout{RolloutSpec: spec, State: command.RolloutPlanned, Index: s.view.Revision(), Wave: 1},
 		Recovery: s.recovery, sites: map[string]siteRecord{},
@@ -163,6 +164,7 @@ func (s *state) plan(q Request) (*plan, error) {
 	if err := cmp.Or(s.checkPins(&p.record), s.checkConflicts(&p.record)); err != nil {
 		return nil, err
 	}
+
 	want, err := s.readSource(p)
 	if err != nil {
 		return nil, err
@@ -174,11 +176,13 @@ func (s *state) plan(q Request) (*plan, error) {
 			return nil, err
 		}
 	}
+
 	// A manual rollout still stops after each wave, because its script waits for that.
 	p.Unchanged = !slices.ContainsFunc(sites, p.alters)
 	if p.Unchanged && !p.Manual {
 		p.Proven, p.Passed = true, 1
 	}
+
 	if fixed, err := s.findHotFixes(p, sites); err != nil {
 		return nil, err
 	} else if fixed.count > 0 {

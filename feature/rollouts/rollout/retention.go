@@ -86,8 +86,8 @@ func (s *state) remove(r *record) ([]*step, error) {
 	sites := s.labels.Names()
 	for _, o := range s.rollouts {
 		stillNeeds := func(site string) bool { return o.selects(site, s.labels[site]) && !r.selects(site, s.labels[site]) }
-		if r.current() && o.current() && o.Order < r.Order && strings.HasPrefix(o.To, r.To) &&
-			!slices.ContainsFunc(sites, stillNeeds) && r.maySupersede(o) && !s.pinned(o) {
+		precedes := r.current() && o.current() && o.Order < r.Order && strings.HasPrefix(o.To, r.To)
+		if precedes && !slices.ContainsFunc(sites, stillNeeds) && r.maySupersede(o) && !s.pinned(o) {
 			o.Retired = true
 			changes = append(changes, o.put())
 		}

@@ -57,6 +57,7 @@ func (d *round) status(r *record) (command.Rollout, error) {
 	if err := d.loadSites(r); err != nil {
 		return status, err
 	}
+
 	forecast, err := d.forecast(r, d.rank(r))
 	if err != nil {
 		return status, err
@@ -74,6 +75,7 @@ func (d *round) status(r *record) (command.Rollout, error) {
 			status.Targets = append(status.Targets, t)
 		}
 	}
+
 	for _, site := range d.lacking(r) {
 		if reason := d.skipReason(r, site); reason != "" {
 			status.Targets = append(status.Targets, command.RolloutTarget{Site: site, State: command.SiteSkipped, Reason: reason})
@@ -83,12 +85,14 @@ func (d *round) status(r *record) (command.Rollout, error) {
 		addReason(&status, fmt.Sprintf("this release replaces the version that a separate rollout gave to %s (to keep a hot-fix, set the label %s)",
 			r.Replaces, command.PinLabel))
 	}
+
 	if err := d.addWrittenSites(r, &status); err != nil {
 		return status, err
 	}
 	slices.SortFunc(status.Targets, func(a, b command.RolloutTarget) int {
 		return cmp.Or(cmp.Compare(a.Wave, b.Wave), cmp.Compare(a.Site, b.Site))
 	})
+
 	status.Counts = map[command.SiteState]int{}
 	for _, t := range status.Targets {
 		status.Counts[t.State]++
@@ -160,6 +164,7 @@ func (d *round) siteStatus(r *record, site string) (verdict, error) {
 	case r.State == command.RolloutRollingBack:
 		return verdict{state: command.SiteSilent, reason: cmp.Or(note, "it has yet to be rolled back")}, nil
 	}
+
 	v, err := d.assess(r, site)
 	if err != nil {
 		return v, err
@@ -167,6 +172,7 @@ func (d *round) siteStatus(r *record, site string) (verdict, error) {
 	if reason := d.skipReason(r, site); reason != "" && (v.state != command.SiteApplied || r.advancing()) {
 		return verdict{state: command.SiteSkipped, reason: reason}, nil
 	}
+
 	if p.modified {
 		later, err := d.writers(r, site, d.after(r))
 		v.reason = cmp.Or(v.reason, "its keys have been changed")
@@ -175,11 +181,13 @@ func (d *round) siteStatus(r *record, site string) (verdict, error) {
 		}
 		return v, err
 	}
+
 	reason, err := d.failure(r, site, p.index)
 	recovered := v.state == command.SiteApplied && (rec.Failure != "" || r.State.Over())
 	if reason = cmp.Or(reason, rec.Failure); (reason != "" && !recovered) || err != nil {
 		return verdict{state: command.SiteFailed, reason: reason}, err
 	}
+
 	if v.state == command.SiteOffline {
 		v.reason = cmp.Or(v.reason, offlineReason)
 	}

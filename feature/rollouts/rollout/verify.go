@@ -17,6 +17,7 @@ func (d *round) verifyRollback(r *record, site string) (worst caveat, reason str
 	if later, err := d.writers(r, site, d.after(r)); err != nil || len(later) > 0 {
 		return 0, "", err
 	}
+
 	note := func(c caveat, text string) {
 		if c > worst {
 			worst, reason = c, text
@@ -29,6 +30,7 @@ func (d *round) verifyRollback(r *record, site string) (worst caveat, reason str
 	if rec.Emptied {
 		return worst, reason, nil
 	}
+
 	offline, confirmed := d.fresh && !d.online[site], false
 	for _, rep := range reports {
 		if first, err := d.firstIndex(r, site, rep.Prefix); err != nil {
@@ -55,6 +57,7 @@ func (d *round) verifyRollback(r *record, site string) (worst caveat, reason str
 			note(unconfirmed, reporter(rep)+" has not reported the restored keys yet")
 		}
 	}
+
 	for _, p := range rec.stopped(reports) {
 		note(unverifiable, p.Name+" has stopped reporting")
 	}

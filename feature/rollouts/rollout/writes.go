@@ -178,6 +178,7 @@ func (s *state) restore(r *record, site string) (*step, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	// Keys that others have added must not make the prefix too large for a rollback.
 	have, added := version{}, 0
 	var kept sample
@@ -194,6 +195,7 @@ func (s *state) restore(r *record, site string) (*step, error) {
 	}); err != nil {
 		return nil, err
 	}
+
 	if len(have) == 0 && s.removed(site) { // the keys of a retired site stay deleted
 		previous = nil
 	}
@@ -205,6 +207,7 @@ func (s *state) restore(r *record, site string) (*step, error) {
 			kept.add(prefix + name)
 		}
 	}
+
 	rec.Restored, rec.Forced, rec.Remains, rec.Emptied = true, r.Overwrite, "", len(previous) == 0
 	if kept.count > 0 {
 		rec.Remains = "kept the keys that others have changed since: " + kept.String()

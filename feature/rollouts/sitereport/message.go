@@ -97,8 +97,9 @@ func (m *Message) validate() error {
 	}
 	for _, e := range m.Entries {
 		known := e.State == command.SiteApplied || e.State == command.SiteFailed || e.State == command.SiteSilent
-		if !known || e.Age < 0 || max(len(e.Prefix), len(e.Owner)) > MaxPrefix || max(len(e.Name), len(e.TTL)) > MaxName ||
-			max(len(e.Reason), len(e.Failure)) > command.MaxReportReason {
+		tooLong := max(len(e.Prefix), len(e.Owner)) > MaxPrefix || max(len(e.Name), len(e.TTL)) > MaxName ||
+			max(len(e.Reason), len(e.Failure)) > command.MaxReportReason
+		if !known || e.Age < 0 || tooLong {
 			return command.ErrInvalidCommand.With("malformed report about %.80q", e.Prefix)
 		}
 	}

@@ -64,6 +64,7 @@ func (t *Table) Receive(m Message, urgent bool) (Response, error) {
 	if err := m.validate(); err != nil {
 		return Response{}, err
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := t.now()
@@ -72,6 +73,7 @@ func (t *Table) Receive(m Message, urgent bool) (Response, error) {
 	if m.Ticket.Table != t.id {
 		return res, nil
 	}
+
 	s := t.sites[m.Site]
 	if s == nil {
 		s = &siteRows{rows: map[rowKey]*row{}, last: map[string]lastMessage{}}
@@ -81,10 +83,12 @@ func (t *Table) Receive(m Message, urgent bool) (Response, error) {
 		return res, nil
 	}
 	s.last[m.Node] = lastMessage{m.Ticket.Serial, m.Sequence, now}
+
 	res.Interval = idleInterval
 	if urgent {
 		res.Interval = urgentInterval
 	}
+
 	sent := min(now, m.Ticket.Issued+m.Held-m.Held/driftShare)
 	changed := s.silenceMissing(&m, now)
 	for i, e := range m.Entries {
@@ -102,8 +106,10 @@ func (t *Table) Receive(m Message, urgent bool) (Response, error) {
 		}
 		r.expire(now)
 		s.rows[key] = r
-		changed = changed || old == nil || old.State != r.State || old.Index != r.Index || old.FailedIndex != r.FailedIndex
+		differs := old == nil || old.State != r.State || old.Index != r.Index || old.FailedIndex != r.FailedIndex
+		changed = changed || differs
 	}
+
 	if changed {
 		t.changed.Notify()
 	}
@@ -139,7 +145,8 @@ func (s *siteRows) makeRoom(forFailure bool) bool {
 	var victim rowKey
 	var oldest *row
 	for key, r := range s.rows {
-		if r.FailedIndex == 0 && (forFailure || r.State == command.SiteSilent) && (oldest == nil || r.expires < oldest.expires) {
+		evictable := r.FailedIndex == 0 && (forFailure || r.State == command.SiteSilent)
+		if evictable && (oldest == nil || r.expires < oldest.expires) {
 			victim, oldest = key, r
 		}
 	}

@@ -56,6 +56,9 @@ func excludesIntegers(s *jsonschema.Schema) bool {
 	bounds := &jsonschema.Schema{
 		Bool: s.Bool, Types: s.Types, Minimum: s.Minimum, Maximum: s.Maximum, ExclusiveMinimum: s.ExclusiveMinimum, ExclusiveMaximum: s.ExclusiveMaximum,
 	}
-	return (s.Const != nil && !isInteger(*s.Const)) || (s.Enum != nil && !slices.ContainsFunc(s.Enum.Values, isInteger)) || rangeOf(bounds, nil) == nil ||
-		excludesIntegers(s.Ref) || slices.ContainsFunc(s.AllOf, excludesIntegers) || noneOf(s.AnyOf) || noneOf(s.OneOf)
+	listsNoInteger := (s.Const != nil && !isInteger(*s.Const)) || (s.Enum != nil && !slices.ContainsFunc(s.Enum.Values, isInteger))
+	if listsNoInteger || rangeOf(bounds, nil) == nil {
+		return true
+	}
+	return excludesIntegers(s.Ref) || slices.ContainsFunc(s.AllOf, excludesIntegers) || noneOf(s.AnyOf) || noneOf(s.OneOf)
 }

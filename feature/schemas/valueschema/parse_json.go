@@ -36,8 +36,10 @@ type jsonReader struct {
 
 func invalidJSON() *command.Violation { return violation("", "invalid JSON") }
 
+func isJSONSpace(c byte) bool { return c == ' ' || c == '\n' || c == '\t' || c == '\r' }
+
 func (r *jsonReader) skipSpace() {
-	for r.at < len(r.text) && (r.text[r.at] == ' ' || r.text[r.at] == '\n' || r.text[r.at] == '\t' || r.text[r.at] == '\r') {
+	for r.at < len(r.text) && isJSONSpace(r.text[r.at]) {
 		r.at++
 	}
 }

@@ -67,11 +67,13 @@ func (v *Verifier) Verify(ctx context.Context, method string, c *Config, token s
 	for _, name := range names {
 		allowed = append(allowed, jose.SignatureAlgorithm(name))
 	}
+
 	// The library's errors quote parts of the JWT, so they are not passed on.
 	signed, err := jose.ParseSignedCompact(token, allowed)
 	if err != nil {
 		return nil, command.ErrForbidden.With("the bearer token is not a JWT that is signed with one of the algorithms %v", allowed)
 	}
+
 	set, remote := keySet{keys: c.static}, v.keysOf(method, c)
 	if remote != nil {
 		set = remote.cached(ctx)
@@ -86,6 +88,7 @@ func (v *Verifier) Verify(ctx context.Context, method string, c *Config, token s
 	if payload == nil {
 		return nil, command.ErrForbidden.With("the JWT is not signed by a key of auth method %q", method)
 	}
+
 	var registered jwt.Claims
 	var all map[string]any
 	dec := json.NewDecoder(bytes.NewReader(payload))

@@ -74,9 +74,11 @@ func NewAuthority(secret string) (*Authority, error) {
 	if strings.Contains(secret, "\x00\x00\x00\x00") || strings.Contains(secret, "\xff\xff\xff\xff") {
 		return nil, errors.New("the cluster secret is corrupt, because some of its bytes are erased: copy it from another node")
 	}
+
 	if a, ok := caCache.Load(secret); ok {
 		return a.(*Authority), nil
 	}
+
 	seed, err := pbkdf2.Key(sha256.New, secret, []byte("holdfast authority 1"), pbkdf2Rounds, 32)
 	if err != nil {
 		return nil, err
@@ -85,6 +87,7 @@ func NewAuthority(secret string) (*Authority, error) {
 	for i := byte(0); a.key == nil; i++ { // About one seed in four billion is not a valid key.
 		a.key, _ = ecdsa.ParseRawPrivateKey(elliptic.P256(), derive(seed, "signing key", i))
 	}
+
 	// The certificate, including its signature, must be identical on every node.
 	template := &x509.Certificate{
 		SerialNumber:          big.NewInt(2), // 1 was the same CA before it was backdated
@@ -105,6 +108,7 @@ func NewAuthority(secret string) (*Authority, error) {
 	if a.Cert, err = x509.ParseCertificate(der); err != nil {
 		return nil, err
 	}
+
 	caCache.Store(secret, a)
 	return a, nil
 }

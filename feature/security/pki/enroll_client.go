@@ -109,7 +109,8 @@ func (s *enrolledSource) load(ctx context.Context, now time.Time, stale bool) (*
 	due := !usable || (s.cfg.Token != "" && !allows(s.have.Name.Role, s.cfg.role()))
 	// Startup does not wait for a routine renewal, because the site may be cut off.
 	if !due && !starting {
-		due = stale || s.waiting || !s.have.valid.contains(now) || s.isAging(now) || s.lacksHosts() || s.hasNewToken(now)
+		due = stale || s.waiting || !s.have.valid.contains(now) || s.isAging(now)
+		due = due || s.lacksHosts() || s.hasNewToken(now)
 		// A certificate issued after a change of node ID names the previous ID as its predecessor.
 		// Once the new ID is a member, renew the certificate to drop that reference. Otherwise the
 		// reference would get the node rejected if autopilot removed the node temporarily.
@@ -191,7 +192,8 @@ func (s *enrolledSource) lacksHosts() bool {
 func (s *enrolledSource) hasNewToken(now time.Time) bool {
 	token, err := ParseToken(s.cfg.Token)
 	e := EnrollmentOf(s.have.Certificate.Leaf)
-	return err == nil && !s.renewed && !e.Cleared.IsZero() && token.ID != e.Token && token.Issued.After(s.have.valid.from) && !s.tokenExpired(now)
+	newer := err == nil && token.ID != e.Token && token.Issued.After(s.have.valid.from)
+	return newer && !s.renewed && !e.Cleared.IsZero() && !s.tokenExpired(now)
 }
 
 // tokenExpired reports whether the join token has expired. It often stays in the node's settings.
@@ -243,6 +245,7 @@ func (s *enrolledSource) renew(ctx context.Context, now time.Time, stale bool) (
 	var rejection error
 	last := errors.New("no member address is known: set one with --join")
 	ask := func(ctx context.Context, address string) (*Credentials, error) { return s.ask(ctx, address, now) }
+
 	for a := range netdial.AskEach(ctx, s.cfg.Members(), ask) {
 		address, next, err := a.Address, a.Result, a.Err
 		if err != nil {
@@ -266,6 +269,7 @@ func (s *enrolledSource) renew(ctx context.Context, now time.Time, stale bool) (
 			}
 			continue
 		}
+
 		switch {
 		case s.have != nil && next.caOrder().olderThan(s.have.caOrder()):
 			best = cmp.Or(best, next)
@@ -277,6 +281,7 @@ func (s *enrolledSource) renew(ctx context.Context, now time.Time, stale bool) (
 			return next, nil
 		}
 	}
+
 	if best == nil {
 		return nil, cmp.Or(rejection, last)
 	}
@@ -314,6 +319,7 @@ func (s *enrolledSource) ask(ctx context.Context, address string, now time.Time)
 func (s *enrolledSource) enroll(ctx context.Context, address string, now time.Time, byCertificate bool) (*Credentials, error) {
 	ctx, cancel := context.WithTimeout(ctx, enrollTimeout)
 	defer cancel()
+
 	var token JoinToken
 	conf := &tls.Config{MinVersion: tls.VersionTLS13, NextProtos: []string{enrollProtocol}, InsecureSkipVerify: true}
 	if byCertificate {
@@ -330,6 +336,7 @@ func (s *enrolledSource) enroll(ctx context.Context, address string, now time.Ti
 			return verifyByFingerprint(token.Authority, cs.PeerCertificates, now)
 		}
 	}
+
 	raw, err := netdial.Race(ctx, address, s.cfg.Dial)
 	if err != nil {
 		return nil, err
@@ -343,6 +350,7 @@ func (s *enrolledSource) enroll(ctx context.Context, address string, now time.Ti
 	if issuer, err := NameOf(conn.ConnectionState().PeerCertificates[0]); err != nil || issuer.Role != command.RoleVoter {
 		return nil, errors.New("that node is not a voter, so it is not trusted to receive a join token or to provide CA certificates")
 	}
+
 	if s.key == nil {
 		if s.key, err = newKey(); err != nil {
 			return nil, err
@@ -360,6 +368,7 @@ func (s *enrolledSource) enroll(ctx context.Context, address string, now time.Ti
 	if !byCertificate {
 		ask.Token = s.cfg.Token
 	}
+
 	var response enrollResponse
 	if err := exchange(conn, ask, &response); err != nil {
 		return nil, err

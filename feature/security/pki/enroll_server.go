@@ -83,6 +83,7 @@ func (k *Keeper) certify(ctx context.Context, conn *tls.Conn, ask enrollRequest,
 		return name, nil, fmt.Errorf("%w: its host's clock is wrong", ErrTryElsewhere)
 	}
 	authorities := s.authorities.Load().withDates(k.cfg.Lifetime, ask.HTTPS)
+
 	request, err := x509.ParseCertificateRequest(ask.Request)
 	if err != nil {
 		return name, nil, err
@@ -93,6 +94,7 @@ func (k *Keeper) certify(ctx context.Context, conn *tls.Conn, ask enrollRequest,
 	if name, err = NameOf(&x509.Certificate{URIs: request.URIs}); err != nil {
 		return name, nil, err
 	}
+
 	// The certificate is exempt from lockouts up to the time in Cleared. Read that time before the
 	// checks below, so that a lockout that arrives during the checks still applies to the
 	// certificate.
@@ -100,6 +102,7 @@ func (k *Keeper) certify(ctx context.Context, conn *tls.Conn, ask enrollRequest,
 	if enrollment.Cleared, err = admission.LatestLockout(); err != nil {
 		return name, nil, err
 	}
+
 	now := k.Now()
 	var token JoinToken
 	var granted []string
@@ -131,6 +134,7 @@ func (k *Keeper) certify(ctx context.Context, conn *tls.Conn, ask enrollRequest,
 		if previous.Cleared.After(enrollment.Cleared) {
 			enrollment.Cleared = previous.Cleared
 		}
+
 		// Keep the join token's ID in the certificate until the node is a member, so that revoking
 		// the token still takes effect. If the local replica lists the member, the replica also has
 		// every revocation from before the member joined. In that case repeat CheckNode, because
@@ -144,6 +148,7 @@ func (k *Keeper) certify(ctx context.Context, conn *tls.Conn, ask enrollRequest,
 	if err := admission.CheckNode(name.Credential(), enrollment); err != nil {
 		return name, nil, err
 	}
+
 	checkHosts := func(hosts ...string) error {
 		return cmp.Or(k.checkNames(name, hosts, granted, conn.RemoteAddr()), k.checkReserved(name, hosts, granted, conn.RemoteAddr()))
 	}
@@ -154,6 +159,7 @@ func (k *Keeper) certify(ctx context.Context, conn *tls.Conn, ask enrollRequest,
 	if err := checkHosts(hosts...); err != nil {
 		return name, nil, err
 	}
+
 	if expired != nil {
 		if readmitted, err := k.cfg.Readmissions.Readmitted(ctx, *expired); err != nil || !readmitted {
 			return name, nil, cmp.Or(err, errNotReadmitted)
@@ -166,6 +172,7 @@ func (k *Keeper) certify(ctx context.Context, conn *tls.Conn, ask enrollRequest,
 			return name, nil, err
 		}
 	}
+
 	chain, err := authorities.issue(request.PublicKey, name, enrollment, hosts, now)
 	if err != nil {
 		return name, nil, err
@@ -176,6 +183,7 @@ func (k *Keeper) certify(ctx context.Context, conn *tls.Conn, ask enrollRequest,
 	if ask.HTTPS && name.Role != command.RoleVoter {
 		k.issuedForHTTPS.Store(new(time.Now()))
 	}
+
 	response = &enrollResponse{Chain: chain}
 	for _, a := range authorities {
 		response.Authorities = append(response.Authorities, a.Cert.Raw)
@@ -224,8 +232,8 @@ func (k *Keeper) checkNames(name Name, hosts, granted []string, from net.Addr) e
 			return command.ErrOfAnotherSite(m)
 		}
 		host, _, _ := net.SplitHostPort(m.RaftAddr)
-		if host != own && host != "localhost" && !net.ParseIP(host).IsLoopback() &&
-			containsHost(hosts, host) && !containsHost(granted, host) {
+		elsewhere := host != own && host != "localhost" && !net.ParseIP(host).IsLoopback()
+		if elsewhere && containsHost(hosts, host) && !containsHost(granted, host) {
 			return fmt.Errorf("%s is the host of %s at site %s: give the node a host name and addresses of its own, or %s",
 				host, m.Name, m.Site, allowHostAdvice(name, host))
 		}

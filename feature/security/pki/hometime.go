@@ -145,7 +145,8 @@ type voterTime struct {
 // and goes back from a confirmed time only if that makes the node's own certificate valid.
 func (c *Credentials) believes(t time.Time, clock *homeclock.Clock) bool {
 	now := clock.Now()
-	return t.After(now) || (!clock.HasPassed(t, c.valid.from) && (!clock.Confirmed() || (c.valid.contains(t) && !c.valid.contains(now))))
+	makesValid := c.valid.contains(t) && !c.valid.contains(now)
+	return t.After(now) || (!clock.HasPassed(t, c.valid.from) && (!clock.Confirmed() || makesValid))
 }
 
 // askTime asks the node at address for the time, and verifies that the node has a voter's certificate
@@ -159,6 +160,7 @@ func (k *Keeper) askTime(ctx context.Context, address string, own *Credentials) 
 	}
 	defer raw.Close()
 	defer context.AfterFunc(ctx, func() { _ = raw.SetDeadline(time.Unix(1, 0)) })()
+
 	// The certificate is verified below, once the time is known. The request contains nothing secret.
 	conn := tls.Client(raw, &tls.Config{
 		MinVersion:         tls.VersionTLS13,
@@ -169,6 +171,7 @@ func (k *Keeper) askTime(ctx context.Context, address string, own *Credentials) 
 	if err := conn.HandshakeContext(ctx); err != nil {
 		return r, false, err
 	}
+
 	var response enrollResponse
 	if r, err = k.cfg.Clock.Measure(func() (time.Time, error) {
 		err := exchange(conn, enrollRequest{Time: true}, &response)
@@ -179,6 +182,7 @@ func (k *Keeper) askTime(ctx context.Context, address string, own *Credentials) 
 	if response.Time.IsZero() {
 		return r, false, fmt.Errorf("the node does not tell the time: %s", response.Refusal)
 	}
+
 	cs := conn.ConnectionState()
 	if err := own.verify(cs.PeerCertificates, response.Time); err != nil {
 		return r, false, err

@@ -164,6 +164,7 @@ func (k *Keeper) Run(ctx context.Context) {
 		defer watching.Wait()
 		watching.Go(func() { k.watchClock(ctx) })
 	}
+
 	period, minPause := refreshPeriod, shortestPause
 	if k.cfg.CertFile != "" || k.cfg.SecretFile != "" {
 		period, minPause = filePeriod, filePeriod
@@ -174,6 +175,7 @@ func (k *Keeper) Run(ctx context.Context) {
 	if k.Current() == nil {
 		pause = minPause
 	}
+
 	for {
 		select {
 		case <-time.After(pause):
@@ -188,6 +190,7 @@ func (k *Keeper) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
+
 		old := k.Current()
 		err := k.refresh(ctx, stale)
 		stale = stale && err != nil && k.Current() == old

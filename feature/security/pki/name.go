@@ -82,7 +82,8 @@ func NameOf(cert *x509.Certificate) (Name, error) {
 func parseName(u *url.URL) (Name, error) {
 	role, node, ok := strings.Cut(strings.TrimPrefix(u.Path, "/"), "/")
 	n := Name{Site: cmp.Or(u.Host, u.Query().Get("site")), Role: command.Role(role), Node: node}
-	if !ok || n.Site == "" || n.Node == "" || strings.Contains(node, "/") || !slices.Contains(roles, n.Role) {
+	namesNode := ok && n.Node != "" && !strings.Contains(node, "/")
+	if !namesNode || n.Site == "" || !slices.Contains(roles, n.Role) {
 		return Name{}, fmt.Errorf("the certificate's name %s is not of the form holdfast://SITE/ROLE/NODE, where ROLE is voter, learner or edge", u)
 	}
 	return n, nil

@@ -33,7 +33,9 @@ type source interface {
 // edge that has data or already runs takes a chain with wrong dates if it has no better one, because
 // it must keep serving its site.
 func (c *Config) adopt(chain [][]byte, key crypto.PrivateKey, trust *Trust, now time.Time) (*Credentials, error) {
-	if last := c.Last.Load(); !c.Role.MayVote() && ((last == nil && c.HasData) || (last != nil && !last.valid.contains(now))) {
+	last := c.Last.Load()
+	hasNoBetter := (last == nil && c.HasData) || (last != nil && !last.valid.contains(now))
+	if !c.Role.MayVote() && hasNoBetter {
 		return newUndatedCredentials(chain, key, trust, now)
 	}
 	return newCredentials(chain, key, trust, now)
@@ -73,6 +75,7 @@ func (s *secretSource) issue(text []byte, now time.Time) (*Credentials, error) {
 	if fresh && bytes.Equal(text, s.have.secrets) && !slices.ContainsFunc(s.have.Authorities, s.retired.has) {
 		return s.have, nil
 	}
+
 	authorities, err := ParseSecrets(text)
 	if err != nil {
 		if s.cfg.SecretFile != "" {
@@ -85,6 +88,7 @@ func (s *secretSource) issue(text []byte, now time.Time) (*Credentials, error) {
 		return nil, ignored
 	}
 	authorities = authorities.withDates(s.cfg.Lifetime, s.cfg.ServesHTTPS)
+
 	key, err := newKey()
 	if err != nil {
 		return nil, err
@@ -101,6 +105,7 @@ func (s *secretSource) issue(text []byte, now time.Time) (*Credentials, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	have, err := s.cfg.adopt(chain, key, newTrust(authorities.Roots()), now)
 	if err != nil {
 		return nil, err

@@ -55,6 +55,7 @@ func (t *Trust) validityOf(chain []*x509.Certificate, usage x509.ExtKeyUsage, no
 		}
 		return p
 	}
+
 	leaf := chain[0]
 	paths, err := undated(leaf).Verify(x509.VerifyOptions{
 		Roots:         pool(t.Authorities),
@@ -68,6 +69,7 @@ func (t *Trust) validityOf(chain []*x509.Certificate, usage x509.ExtKeyUsage, no
 	if paths = slices.DeleteFunc(paths, t.revoked); len(paths) == 0 {
 		return best, fmt.Errorf("the certificate of %s was revoked by its CA", subjectName(leaf))
 	}
+
 	for i, path := range paths {
 		v := validity{startOf(leaf), leaf.NotAfter}
 		for _, copied := range path[1:] {
@@ -79,7 +81,9 @@ func (t *Trust) validityOf(chain []*x509.Certificate, usage x509.ExtKeyUsage, no
 				v.until = c.NotAfter
 			}
 		}
-		if valid := v.contains(now); i == 0 || (valid && !best.contains(now)) || (valid == best.contains(now) && v.until.After(best.until)) {
+		valid := v.contains(now)
+		better := (valid && !best.contains(now)) || (valid == best.contains(now) && v.until.After(best.until))
+		if i == 0 || better {
 			best = v
 		}
 	}

@@ -212,12 +212,14 @@ func (g *handshakeListener) accept() {
 func (n *Network) receive(ctx context.Context, raw net.Conn) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
+
 	var first [1]byte
 	keepOpen := context.AfterFunc(ctx, func() { _ = raw.Close() })
 	if _, err := raw.Read(first[:]); !keepOpen() || err != nil {
 		return nil, nil // A connection that sends nothing is a port check.
 	}
 	begun := &peekedConn{Conn: raw, first: first[:]}
+
 	// Without a certificate, behave like a node that does not support TLS.
 	if n.cfg.Keeper.Current() == nil {
 		if first[0] == handshakeRecord || !n.cfg.Plain() {
@@ -225,6 +227,7 @@ func (n *Network) receive(ctx context.Context, raw net.Conn) (net.Conn, error) {
 		}
 		return begun, nil
 	}
+
 	if first[0] != handshakeRecord {
 		c := &plainConn{Conn: begun}
 		if !n.cfg.Plain() {
@@ -233,6 +236,7 @@ func (n *Network) receive(ctx context.Context, raw net.Conn) (net.Conn, error) {
 		}
 		return c, nil
 	}
+
 	enrols := false
 	conf := n.cfg.Keeper.ForPeers()
 	conf.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
@@ -245,6 +249,7 @@ func (n *Network) receive(ctx context.Context, raw net.Conn) (net.Conn, error) {
 	if err := c.tls.HandshakeContext(ctx); err != nil {
 		return nil, err
 	}
+
 	if enrols {
 		err := n.cfg.Keeper.Enroll(ctx, c.tls, n.cfg.Admission)
 		_ = c.tls.Close()

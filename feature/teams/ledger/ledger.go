@@ -220,7 +220,8 @@ func (l *Ledger) displaces(team command.Owner, used int64) (displaces bool) {
 		if theirs > 4*used {
 			return false
 		}
-		displaces = displaces || (other != 0 && other != team && 2*theirs < used && l.undoable.Of(other) > 0)
+		smallerTeam := other != 0 && other != team && 2*theirs < used
+		displaces = displaces || (smallerTeam && l.undoable.Of(other) > 0)
 	}
 	return displaces
 }

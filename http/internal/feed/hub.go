@@ -308,6 +308,7 @@ func (h *Hub) takeChanges(ctx context.Context) (woken int, err error) {
 	h.mu.Lock()
 	end, history := h.end, h.history
 	h.mu.Unlock()
+
 	o := command.ReadOptions{Mode: command.ReadStale, Held: true}
 	if end.IsEnd() {
 		o.MinRevision, o.Wait, o.MayCome = end.Revision+1, hubWait, true
@@ -325,6 +326,7 @@ func (h *Hub) takeChanges(ctx context.Context) (woken int, err error) {
 			reached = command.EndOf(v.Revision())
 			return nil
 		}
+
 		size, wire := 0, make([]byte, 0, 1<<10)
 		reached, err = Scan(v, "", end, math.MaxUint64, time.Now(), func(ch *command.Change) (more bool, err error) {
 			if size >= hubStep {
@@ -354,11 +356,13 @@ func (h *Hub) takeChanges(ctx context.Context) (woken int, err error) {
 	} else if err != nil {
 		return 0, err
 	}
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if ctx.Err() != nil {
 		return 0, nil // a new hub goroutine may already be running
 	}
+
 	// Feeds are woken before the hub's end moves, so that they do not advance past the new changes.
 	for f := range h.newcomers {
 		if f.joined < joins {
@@ -373,6 +377,7 @@ func (h *Hub) takeChanges(ctx context.Context) (woken int, err error) {
 		h.reset(reached)
 		return woken, nil
 	}
+
 	told := map[string]bool{} // prefixes that have a new event
 	for _, e := range events {
 		for prefix := range wanted.of(e.key) {

@@ -20,6 +20,9 @@ func AppendBase64(b, value []byte) []byte {
 
 const hex = "0123456789abcdef"
 
+func safeInJSON(c byte) bool { return c >= ' ' && c != '"' && c != '\\' }
+func safeInHTML(c byte) bool { return c != '<' && c != '>' && c != '&' }
+
 // AppendString appends s as a JSON string that is also safe inside HTML. Invalid UTF-8 becomes U+FFFD.
 func AppendString(b []byte, s string) []byte {
 	b = append(b, '"')
@@ -27,7 +30,7 @@ func AppendString(b []byte, s string) []byte {
 	for i := 0; i < len(s); {
 		c := s[i]
 		if c < utf8.RuneSelf {
-			if c >= ' ' && c != '"' && c != '\\' && c != '<' && c != '>' && c != '&' {
+			if safeInJSON(c) && safeInHTML(c) {
 				i++
 				continue
 			}
@@ -46,6 +49,7 @@ func AppendString(b []byte, s string) []byte {
 			start = i
 			continue
 		}
+
 		r, n := utf8.DecodeRuneInString(s[i:])
 		switch {
 		case r == utf8.RuneError && n == 1:
@@ -60,6 +64,7 @@ func AppendString(b []byte, s string) []byte {
 		}
 		i += n
 	}
+
 	b = append(b, s[start:]...)
 	return append(b, '"')
 }
