@@ -47,6 +47,7 @@ func (s *Service) ChangesOfBackup(
 		return err
 	}
 	defer r.Close()
+
 	p, err := r.Find(ctx, command.Selector{Revision: revision, Time: at})
 	if err != nil {
 		return s.withOtherSources(ctx, wrapReadError(err))
@@ -59,6 +60,7 @@ func (s *Service) ChangesOfBackup(
 		return command.ErrNoPointInTime.With("the backup has the changes only up to revision %d (%s), and history does not continue from there: end the range at that revision or earlier",
 			last.Revision, last.Time.Format(time.RFC3339))
 	}
+
 	// Read the backup at least up to the oldest revision in this node's history, so that the undo
 	// learns who deleted each key. The authors of later deletes are available from history.
 	through := min(last.Revision, max(p.Revision+1, selected, s.state.OldestRevision()))
@@ -75,6 +77,7 @@ func (s *Service) ChangesOfBackup(
 		}
 		return undo.HistoryLog(ctx, s, prefix, through, selected, undo.ChangesOnly)(s.marking(fn))
 	})
+
 	// The sort reads all files before it emits the first change, so it is safe to retry.
 	return use(p.Found, func(fn func(command.Change) error) error {
 		err := r.RetryWithoutCorruptFiles(func() error { return past(fn) })
@@ -174,6 +177,7 @@ func (s *Service) PastOfSnapshot(
 		if err != nil {
 			return err
 		}
+
 		v, err := s.state.View()
 		if err != nil {
 			return err
@@ -185,6 +189,7 @@ func (s *Service) PastOfSnapshot(
 			plan.Regained = regained[:min(len(regained), maxRegained)]
 		}
 		v.Close()
+
 		plan.Lost = s.state.HasLost(&info)
 		ancestor = !plan.Lost && info.Cluster == own
 		if err = s.state.CheckPrefixRestore(&info, prefix); err == nil && apply {
@@ -195,6 +200,7 @@ func (s *Service) PastOfSnapshot(
 		}
 		return s.pauseFor(ctx, &sourceHolders{locks.InFile(&info, prefix), prefix, info.PauseCause(prefix), plan.Lost}, apply, plan)
 	})
+
 	return func(fn func(command.Change) error) error {
 		return past(func(c command.Change) error {
 			if !ancestor { // No current key continues this record, whatever their revisions suggest.

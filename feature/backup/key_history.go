@@ -25,11 +25,13 @@ func (s *Service) KeyHistoryOfBackup(ctx context.Context, key string, from, thro
 	case <-ctx.Done():
 		return nil, 0, ctx.Err()
 	}
+
 	r, err := s.openBackup(ctx)
 	if err != nil {
 		return nil, 0, err
 	}
 	defer r.Close()
+
 	// Find rejects a revision that lies on two timelines.
 	p, err := r.Find(ctx, command.Selector{Revision: through})
 	if err != nil {
@@ -38,12 +40,14 @@ func (s *Service) KeyHistoryOfBackup(ctx context.Context, key string, from, thro
 	if p.Cluster != s.cluster() {
 		return nil, 0, command.ErrJournal.With("the backup belongs to cluster %s", p.Cluster)
 	}
+
 	span := *p.Span
 	for i, base := range slices.Backward(span.Bases) {
 		start := base.To.Revision
 		if i > 0 && start >= through {
 			continue
 		}
+
 		var found []command.Change
 		if err := r.RetryWithoutCorruptFiles(func() error {
 			found = nil
@@ -58,6 +62,7 @@ func (s *Service) KeyHistoryOfBackup(ctx context.Context, key string, from, thro
 		}); err != nil {
 			return nil, 0, wrapReadError(err)
 		}
+
 		slices.Reverse(found)
 		if changes, through = append(changes, found...), start; len(changes) >= limit || start < from {
 			break

@@ -68,6 +68,7 @@ func (s *Service) writeBackup(ctx context.Context, lease *tasklease.Lease, setti
 		retry.Sleep(ctx, tasklease.StuckTimeout)
 		return
 	}
+
 	p.Source, p.Home, p.Scratch, p.Now, p.Log = s, s.home, s.state.Scratch, s.now, s.log
 	p.Address = s.self.RaftAddr
 	p.HoldsLease = func(ctx context.Context) bool {
@@ -80,6 +81,7 @@ func (s *Service) writeBackup(ctx context.Context, lease *tasklease.Lease, setti
 	if last := s.reportFor(ctx, p.Store); last.Hung {
 		p.Hang = last.Problem // the location may hang for every member
 	}
+
 	s.log.Info("this node is now writing the backup", "to", settings.To)
 	var w *journal.Writer
 	var unmounted atomic.Bool
@@ -91,6 +93,7 @@ func (s *Service) writeBackup(ctx context.Context, lease *tasklease.Lease, setti
 		return nil
 	}
 	w = journal.NewWriter(p.Config)
+
 	var checked atomic.Pointer[command.BackupCheck]
 	stop := start(ctx, w.Run, func(ctx context.Context) { s.checkNightly(ctx, &p, w, &checked) })
 	defer stop()
@@ -101,6 +104,7 @@ func (s *Service) writeBackup(ctx context.Context, lease *tasklease.Lease, setti
 			w.Depart(ctx, next.To, s.state.Revision())
 		}
 	}()
+
 	lastProgress, durable := time.Now(), uint64(0)
 	for retry.Sleep(ctx, tasklease.ClaimEvery) && !unmounted.Load() {
 		var report []byte
@@ -110,6 +114,7 @@ func (s *Service) writeBackup(ctx context.Context, lease *tasklease.Lease, setti
 		if now, _ := s.settings(); !reflect.DeepEqual(now, settings) || !lease.Renew(ctx, report) {
 			return
 		}
+
 		hung := w.Hung()
 		ack, stuck := w.Status()
 		if !stuck || ack.Durable.Revision != durable {

@@ -36,8 +36,11 @@ func (s *Service) recordCoverage(ctx context.Context, name string, ack *command.
 	record, revision, err := backupcoverage.ReadCoverageRecord(v, setting)
 	removed := command.KnowsJournals(v, []string{name}) != nil
 	v.Close()
-	if err != nil || removed || (!record.Off && record.Location == ack.Location && now.SameShape(record.Coverage)) {
+	if err != nil || removed {
 		return err
+	}
+	if !record.Off && record.Location == ack.Location && now.SameShape(record.Coverage) {
+		return nil
 	}
 	// A writer that is behind, or on another timeline, may not have seen the files that the record lists.
 	if own, err := s.state.PointOf(ack.Durable.Revision); err != nil || own.Lineage != ack.Durable.Lineage || own.Revision < revision {

@@ -33,6 +33,7 @@ func CompareSettings(current, restored io.Reader) ([]SettingChange, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	now, then := before.Settings, after.Settings
 	delete(now, command.SettingACLMode) // a restore never lowers it
 	delete(then, command.SettingACLMode)
@@ -40,6 +41,7 @@ func CompareSettings(current, restored io.Reader) ([]SettingChange, error) {
 	if !then.HasAny(command.SettingsOfTokens) { // a file without tokens keeps the current ones
 		maps.DeleteFunc(now, func(name, _ string) bool { return isACL(name) })
 	}
+
 	added, err := restore.AddedSiteSettings(now, then)
 	if err != nil {
 		return nil, err
@@ -50,9 +52,11 @@ func CompareSettings(current, restored io.Reader) ([]SettingChange, error) {
 			changes = append(changes, describeSiteSetting(name))
 		}
 	}
+
 	isOfSites := func(name, _ string) bool { return strings.HasPrefix(name, command.SettingsOfSites) }
 	maps.DeleteFunc(now, isOfSites)
 	maps.DeleteFunc(then, isOfSites)
+
 	both := maps.Clone(now)
 	maps.Copy(both, then)
 	for name, value := range both {
@@ -65,6 +69,7 @@ func CompareSettings(current, restored io.Reader) ([]SettingChange, error) {
 		case then[name] == "":
 			change.Action = "delete"
 		}
+
 		listed := true
 		if isACL(name) {
 			change.Kind, change.Name, listed = acl.Describe(name, []byte(value))
@@ -73,6 +78,7 @@ func CompareSettings(current, restored io.Reader) ([]SettingChange, error) {
 			changes = append(changes, change)
 		}
 	}
+
 	slices.SortFunc(changes, func(a, b SettingChange) int { return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name)) })
 	return changes, nil
 }

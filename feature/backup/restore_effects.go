@@ -197,7 +197,8 @@ func (r *restoration) leftBehind() error {
 	if !r.foreign {
 		return nil
 	}
-	if len(r.keys) > 0 && (r.everLocked || len(r.Held()) > 0 || r.Locks.Pause.Unknown) && r.view.Revision() < r.Reached() {
+	mayBringLocks := len(r.keys) > 0 && (r.everLocked || len(r.Held()) > 0 || r.Locks.Pause.Unknown)
+	if mayBringLocks && r.view.Revision() < r.Reached() {
 		r.add(command.EffectBreakLock, "this cluster repeats the fencing tokens of the source's locks, unless you run holdfast operator advance-revision --after-rev %d first",
 			r.Reached())
 	}
@@ -237,8 +238,9 @@ func (r *restoration) access(mode command.ACLMode, now time.Time) error {
 		r.add(command.EffectExpose, "the source required TLS between nodes, but this cluster does not, so a host without a certificate can join it and get all keys")
 	}
 	// A restore raises the mode of a cluster that has no tokens, and the mode allow if the file states a stricter one.
-	staysOpen := (mode == command.ACLAllow && r.mode == "") || (mode == command.ACLOff && r.mode != command.ACLOff && current.HasAny(command.SettingsOfSecrets))
-	if staysOpen && len(acl.ValidTokens(r.Settings, now)) > 0 {
+	staysAllow := mode == command.ACLAllow && r.mode == ""
+	staysOff := mode == command.ACLOff && r.mode != command.ACLOff && current.HasAny(command.SettingsOfSecrets)
+	if (staysAllow || staysOff) && len(acl.ValidTokens(r.Settings, now)) > 0 {
 		r.add(command.EffectExpose, "the source had ACLs, but this cluster stays in the ACL mode %s, so the restored keys need no token", mode)
 	}
 	if !r.foreign || current.SharesToken(r.Settings) {

@@ -62,10 +62,12 @@ func (s *Service) pauseFor(ctx context.Context, h *sourceHolders, apply bool, pl
 		}
 		return nil
 	}
+
 	read := readStale
 	if apply {
 		read = readConsistent
 	}
+
 	const attempts = 5 // the write is a check-and-set
 	for range attempts {
 		put := &command.SettingPut{Name: command.SettingLockPause, CAS: true}
@@ -84,6 +86,7 @@ func (s *Service) pauseFor(ctx context.Context, h *sourceHolders, apply bool, pl
 		}); err != nil || !apply || !plan.PausesLocks {
 			return err
 		}
+
 		switch res, err := s.Propose(ctx, put); {
 		case err != nil:
 			return err

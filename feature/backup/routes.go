@@ -63,6 +63,7 @@ func AddRoutes(s *http.Server, backend Backend) {
 		Effects: http.AlwaysChecked,
 		Action:  http.LoggedElsewhere,
 	})
+
 	s.Handle("GET", "/v1/backup", a.getBackup, http.RuleOperatorRead, http.Options{Params: http.ParamsOfConsistency, ReadBarrier: true})
 	s.Handle("PUT", "/v1/backup", a.putBackup, http.RuleACLWrite, http.Options{
 		Effects:    http.AlwaysChecked,
@@ -84,11 +85,13 @@ func AddRoutes(s *http.Server, backend Backend) {
 		Action:  http.LoggedElsewhere,
 	})
 	s.Handle("DELETE", "/v1/backup/losses/*name", a.acknowledgeLosses, http.RuleOperatorWrite, http.Options{Action: http.LoggedElsewhere})
+
 	s.Handle("GET", "/v1/revision", a.getRevision, http.RuleToken, http.Options{Params: http.ParamsOfConsistency | http.ParamSet(http.ParamAt, http.ParamIn)})
 	s.Handle("GET", "/v1/undo/*prefix", a.undo, http.RuleData, http.Options{Params: paramsOfUndo | http.ParamsOfConsistency})
 	s.Handle("PUT", "/v1/undo/*prefix", a.undo, http.RuleData, http.Options{
 		Effects: http.AlwaysChecked, Params: paramsOfUndo, Tolerated: http.ParamsOfConsistency,
 	})
+
 	// A POST is only a preview, which is not logged.
 	s.Handle("POST", "/v1/restore/*prefix", a.restorePrefix, http.RuleACLWrite, http.Options{Params: paramsOfRestore, Action: http.LoggedElsewhere})
 	s.Handle("PUT", "/v1/restore/*prefix", a.restorePrefix, http.RuleACLWrite, http.Options{

@@ -178,11 +178,13 @@ func (a *api) putBackup(x *http.Exchange) error {
 	if err != nil {
 		return err
 	}
+
 	accepted := http.KindsIf(settings.Override, command.EffectWeakenBackup)
 	overridden, err := a.checkBackupSettings(x, &settings)
 	if err != nil {
 		return http.BadRequest("invalid backup settings: " + err.Error()).Advise("see holdfast backup set --help for the settings")
 	}
+
 	warnings, err := a.backend.ReviewSettings(x.Context(), &settings)
 	switch warning := strings.Join(warnings, "; "); {
 	case strict && err != nil:
@@ -192,6 +194,7 @@ func (a *api) putBackup(x *http.Exchange) error {
 	case warning != "":
 		x.Log().Warn("the backup settings may be a mistake", "because", warning)
 	}
+
 	if err := x.Review(func(p *command.Plan) error {
 		p.Add(overridden...)
 		for _, text := range warnings {
@@ -201,6 +204,7 @@ func (a *api) putBackup(x *http.Exchange) error {
 	}, accepted...); err != nil {
 		return err
 	}
+
 	if err := a.backend.PrepareMove(x.Context(), settings.To); err != nil {
 		return err
 	}

@@ -65,6 +65,7 @@ func changeJournalRequirement(x *http.Exchange, prefix string, r *command.Journa
 	}); err != nil {
 		return err
 	}
+
 	_, err := x.ChangeSettings(x.Store, maxRequirementAttempts, func(v command.View) (*command.SettingsChange, error) {
 		all, revision, err := command.ReadJournalRequirements(v)
 		i, exists := slices.BinarySearchFunc(all, prefix, func(r command.JournalRequirement, prefix string) int { return strings.Compare(r.Prefix, prefix) })
@@ -83,12 +84,14 @@ func changeJournalRequirement(x *http.Exchange, prefix string, r *command.Journa
 		default:
 			all = slices.Insert(all, i, *r)
 		}
+
 		change := command.SettingChange{Name: command.SettingRequiredJournals, Value: bytesutil.MustJSON(all), CAS: true, Index: revision}
 		return &command.SettingsChange{Changes: []command.SettingChange{change}}, nil
 	})
 	if err != nil {
 		return err
 	}
+
 	x.LogAction("changed the journals that a prefix requires", "prefix", prefix, "now", cmp.Or(r, &command.JournalRequirement{Journaled: "none"}).Journaled)
 	return x.ReplyValue(true)
 }

@@ -85,6 +85,7 @@ func (u *undoRun) begin() (err error) {
 			return err
 		}
 	}
+
 	index, err := x.Query.Index()
 	if err = cmp.Or(err, http.CheckKey(u.req.Prefix)); err != nil {
 		return err
@@ -99,6 +100,7 @@ func (u *undoRun) begin() (err error) {
 		}
 		o.MinRevision, o.Wait = max(index, asked.MinRevision), asked.Wait
 	}
+
 	// The token needs access to the whole prefix, because a partial undo would look like a
 	// complete one.
 	access := acl.Read
@@ -111,10 +113,12 @@ func (u *undoRun) begin() (err error) {
 	if who := x.Identity(); who != nil && who.Accessor != acl.Anonymous {
 		u.req.Who, u.req.Login = who.ID, who.AuthMethod != ""
 	}
+
 	if u.waits, err = x.ParseWaits(); err != nil {
 		return err
 	}
 	u.waits.NotePrefix(u.req.Prefix)
+
 	// The state at a fixed index is the same on every node, even on a node that is cut off.
 	u.req.Resumed = index > 0
 	if u.req.Resumed {
@@ -429,6 +433,7 @@ func (u *undoRun) run(ctx context.Context) (err error) {
 	if u.selects() {
 		u.plan.Selection = &command.UndoSelection{First: u.req.To + 1, Last: u.req.Last, Author: u.req.Author}
 	}
+
 	if u.plan.Source != "archive" { // a snapshot file names its own mirrors
 		released, _, _ := http.ReadFrom(u.x, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (mirrorscope.MirroredScopes, error) {
 			return mirrorscope.ScopesReleasedSince(v, u.plan.To.Revision)
@@ -440,9 +445,11 @@ func (u *undoRun) run(ctx context.Context) (err error) {
 			}
 		}
 	}
+
 	if u.req.Validate, err = u.x.ValidatorUnder(u.req.Prefix); err != nil { // the replica has reached the plan's index
 		return err
 	}
+
 	u.sum, err = undo.Run(ctx, u.x.Store, u.req, func(steps []command.UndoStep, progress command.UndoProgress) error {
 		u.open()
 		for i := range steps {
@@ -524,7 +531,8 @@ func (u *undoRun) open() {
 
 // end waits for sites and journals, logs the undo, and completes the response.
 func (u *undoRun) end(err error) error {
-	if u.req.Apply && (err == nil || u.x.Writer.Written() || errors.Is(err, command.ErrOutcomeUnknown) || errors.Is(err, context.Canceled)) {
+	mayHaveRun := err == nil || u.x.Writer.Written() || errors.Is(err, command.ErrOutcomeUnknown) || errors.Is(err, context.Canceled)
+	if u.req.Apply && mayHaveRun {
 		u.log(err)
 	}
 	if u.req.Apply && err == nil { // an earlier run may have made some of the writes

@@ -85,7 +85,8 @@ func (s *Service) CheckSettings(ctx context.Context, next *command.BackupSetting
 	// A new Updated time restarts the writer and its check. Keep the old time if the settings are
 	// unchanged and the last check succeeded.
 	next.Updated = s.now().UTC()
-	if was := now.Settings; was != nil && !next.Override && now.Check != nil && now.Check.Problem == "" && sameSettings(*was, *next) {
+	checkPassed := now.Check != nil && now.Check.Problem == ""
+	if was := now.Settings; was != nil && !next.Override && checkPassed && sameSettings(*was, *next) {
 		*next = *was
 	}
 	return nil

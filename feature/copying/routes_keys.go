@@ -36,12 +36,14 @@ func copyKeys(x *http.Exchange, move bool) error {
 	if err := http.DecodeStrictly(body, &req.CopyRequest); err != nil {
 		return http.BadRequest("Failed to parse body: " + err.Error())
 	}
+
 	// An empty prefix stands for the top level, which a forgotten field must not select.
 	var given struct{ From, To *string }
 	if json.Unmarshal(body, &given) != nil || given.From == nil || given.To == nil {
 		return http.ErrMissingKey.Advise("set both From and To")
 	}
 	x.ReleaseBody()
+
 	if err := checkCopy(x, &req.CopyRequest); err != nil {
 		return err
 	}
@@ -49,6 +51,7 @@ func copyKeys(x *http.Exchange, move bool) error {
 	if err != nil {
 		return err
 	}
+
 	if req.Recurse {
 		release, err := x.AdmitCopy()
 		if err != nil {
@@ -56,6 +59,7 @@ func copyKeys(x *http.Exchange, move bool) error {
 		}
 		defer release()
 	}
+
 	req.Root = x.Root()
 	var failure string
 	for attempt := 1; attempt <= copyAttempts; attempt++ {
@@ -64,6 +68,7 @@ func copyKeys(x *http.Exchange, move bool) error {
 		if err != nil {
 			return explainCopy(err)
 		}
+
 		if key := step.Result.MaybeEphemeral; key != "" && x.Request.Header.Get(command.HeaderKeepTTLs) == "true" {
 			refusal := command.ErrKeyLocked.With("%q may end with a session that this node does not know, but a copy would be permanent", key)
 			refusal.Hint = "copy at a voter or learner of the cluster that owns the key, or confirm with holdfast kv cp --allow-permanent"
@@ -79,6 +84,7 @@ func copyKeys(x *http.Exchange, move bool) error {
 				return err
 			}
 		}
+
 		if failure, err = commitStep(x, &step, w); err != nil {
 			return err
 		} else if failure == "" {

@@ -77,7 +77,9 @@ func (a api) getEdges(x *http.Exchange) error {
 		return err
 	}
 	all.Edges = http.OrNone(slices.DeleteFunc(condition.EdgesWithoutHealth(all).Edges, func(e command.Edge) bool {
-		return (behind > 0 && e.Applied >= behind) || (match != "" && !e.Outdated && e.Level > 0)
+		caughtUp := behind > 0 && e.Applied >= behind
+		upToDate := !e.Outdated && e.Level > 0
+		return caughtUp || (match != "" && upToDate)
 	}))
 	if !x.SeesEverything() {
 		for i := range all.Edges {

@@ -25,6 +25,7 @@ func setLockPause(x *http.Exchange) error {
 	if err := x.DecodeSetting("Lock pause", http.DecodeStrictly, &body); err != nil {
 		return err
 	}
+
 	length, err := time.ParseDuration(body.Length)
 	if body.Length == "indefinite" {
 		length = command.IndefinitePause
@@ -38,6 +39,7 @@ func setLockPause(x *http.Exchange) error {
 	if (body.Cause != "" && !body.Extend) || len(body.Cause) > command.MaxKey {
 		return http.BadRequest("Invalid Cause: it only applies to an extension, and cannot be longer than a key").Advise(`add "Extend": true, or shorten it`)
 	}
+
 	return changeLockPause(x, func(v command.View, p *command.LockPause) error {
 		length, withhold := length, body.Withhold
 		if body.Cause != "" {
@@ -46,6 +48,7 @@ func setLockPause(x *http.Exchange) error {
 			}
 			p.Cause = body.Cause
 		}
+
 		p.Provisional = false
 		if body.Extend {
 			p.Extension = max(p.Extension, length)
@@ -59,6 +62,7 @@ func setLockPause(x *http.Exchange) error {
 				p.Withhold(string(key))
 			}
 		}
+
 		if length == 0 && !body.Extend {
 			p.Keys, p.Unknown, p.Unreached = nil, false, 0
 			return nil

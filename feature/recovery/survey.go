@@ -38,7 +38,8 @@ func (r *Report) FromVoter() bool {
 func (s *Survey) BestFencedVoter() (best command.Standing, found bool) {
 	for _, r := range s.Reports {
 		for _, m := range r.Members {
-			if m.ID == r.Node && m.Fenced && r.FromVoter() && (!found || command.CompareLogs(m, best) > 0) {
+			fencedVoter := m.ID == r.Node && m.Fenced && r.FromVoter()
+			if fencedVoter && (!found || command.CompareLogs(m, best) > 0) {
 				best, found = m, true
 			}
 		}

@@ -255,6 +255,7 @@ func (c *Catalog) addTimeline(files []File) {
 			explained[f.To.Revision] = true
 		}
 	}
+
 	var span *Span
 	missing := func(t Timeline, through uint64) {
 		if span == nil {
@@ -263,12 +264,14 @@ func (c *Catalog) addTimeline(files []File) {
 			c.fault("revisions %d to %d of timeline %d are missing", span.Last.Revision+1, through, t.Number)
 		}
 	}
+
 	for _, base := range bases {
 		at := base.To.Revision
 		if span != nil && at <= span.Last.Revision {
 			span.Bases = append(span.Bases, base)
 			continue
 		}
+
 		if at != base.Timeline.Start && !explained[at] {
 			c.unexplained = append(c.unexplained, base)
 			if len(segments) > 0 {
@@ -280,6 +283,7 @@ func (c *Catalog) addTimeline(files []File) {
 			c.unexplained = append(c.unexplained, base)
 			c.fault("timeline %d is missing", base.Timeline.Number-1)
 		}
+
 		c.Spans = append(c.Spans, Span{Timeline: base.Timeline, Bases: []File{base}, Last: base.To})
 		for span = c.newest(); len(segments) > 0 && segments[0].From <= span.Last.Revision; segments = segments[1:] {
 			switch f := segments[0]; {
@@ -292,6 +296,7 @@ func (c *Catalog) addTimeline(files []File) {
 			}
 		}
 	}
+
 	if len(segments) > 0 {
 		c.orphaned = append(c.orphaned, segments...)
 		missing(segments[0].Timeline, segments[0].From)

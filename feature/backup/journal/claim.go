@@ -59,15 +59,18 @@ func (w *Writer) claim(ctx context.Context, v *locationState, cluster string) er
 	if to := w.movedTo.Load(); to != nil && m.End != nil {
 		m.addDeparture(Departure{End: *m.End, To: *to})
 	}
+
 	if w.mayOverride(v.manifest) {
 		m.Overrides = append(slices.Clone(m.Overrides[max(0, len(m.Overrides)+1-keptOverrides):]), w.cfg.Override)
 		if conflict := v.checkPolicy(w.cfg.Store, w.cfg.Policy(cluster)); conflict != nil {
 			w.cfg.Log.Warn("overriding the location's owner or policy at the operator's request", "conflict", conflict)
 		}
 	}
+
 	if v.manifest != nil && bytes.Equal(m.encode(), v.manifest.encode()) {
 		return nil
 	}
+
 	var err error
 	if s, ok := w.cfg.Store.(creator); ok && !v.has(manifestName) {
 		err = s.Create(ctx, manifestName, m.encode())
@@ -79,6 +82,7 @@ func (w *Writer) claim(ctx context.Context, v *locationState, cluster string) er
 	} else if err != nil {
 		return err
 	}
+
 	if v.manifest == nil && len(v.files) > 0 {
 		w.cfg.Log.Info("adopted a location that had no manifest", "location", w.cfg.Store.String())
 	}

@@ -34,6 +34,7 @@ func Compose(
 	} else if len(c.files) > 0 || c.has(manifestName) {
 		return last, fmt.Errorf("%s already contains a journal", to)
 	}
+
 	c := &composer{to: to, recipients: r, keys: map[string]composedKey{}}
 	defer func() {
 		if err != nil {
@@ -42,6 +43,7 @@ func Compose(
 			}
 		}
 	}()
+
 	var revision []command.Change
 	for ch, err := range changes {
 		if err == nil && len(revision) > 0 && (ch.At.Revision == 0 || ch.At.Revision != revision[0].At.Revision) {
@@ -55,6 +57,7 @@ func Compose(
 	if len(revision) == 0 {
 		return last, errors.New("there are no changes to write")
 	}
+
 	info, err := covered()
 	if err != nil {
 		return last, err
@@ -65,11 +68,13 @@ func Compose(
 	if err := c.flush(ctx); err != nil {
 		return last, err
 	}
+
 	m := Manifest{Format: manifestFormat, Cluster: c.first.Cluster, Recipients: r.sorted(), End: endAt(composedTimeline, c.segment.to)}
 	c.written = append(c.written, File{Object: Object{Name: manifestName}})
 	if err := putBytes(ctx, to, manifestName, m.encode()); err != nil {
 		return last, err
 	}
+
 	// Write the base last, so that a killed process leaves an invalid journal and not one that
 	// looks complete but is too short.
 	_, err = storeBaseSnapshot(ctx, to, disk.Scratch{}, r, func(f *File, w io.Writer) error {

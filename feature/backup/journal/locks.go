@@ -48,6 +48,7 @@ func (t *Locks) Observe(c *command.Change) {
 	} else if strings.HasSuffix(rec.Key, command.SemaphoreSuffix) {
 		t.lists[strings.Clone(rec.Key)] = command.Record{Value: bytes.Clone(rec.Value), ModifyRevision: c.At.Revision}
 	}
+
 	switch id, isSession := strings.CutPrefix(rec.Key, store.SpaceSessions); {
 	case isSession && c.Deleted:
 		delete(t.sessions, id)

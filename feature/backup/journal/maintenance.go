@@ -179,7 +179,8 @@ func (w *Writer) expire(ctx context.Context, c *Catalog) error {
 			break
 		}
 	}
-	if w.cfg.Keep == 0 || oldest == nil || oldest.To.Lineage == c.Spans[0].First().Lineage || (len(c.Spans) > 1 && w.mayHaveUnrecovered(ctx)) {
+	expires := w.cfg.Keep != 0 && oldest != nil && oldest.To.Lineage != c.Spans[0].First().Lineage
+	if !expires || (len(c.Spans) > 1 && w.mayHaveUnrecovered(ctx)) {
 		return nil
 	}
 	if err := w.noteRead(oldest, oldest.verifyChecksum(ctx, w.cfg.Store)); err != nil {

@@ -53,6 +53,7 @@ func locateBucket(location string) (Store, error) {
 	if err := s3utils.CheckValidBucketName(u.Host); err != nil || u.Port() != "" {
 		return nil, errors.New("s3:// must be followed by a bucket name; to set the server, use ?endpoint=")
 	}
+
 	q, err := url.ParseQuery(u.RawQuery)
 	if err != nil {
 		return nil, err
@@ -65,21 +66,26 @@ func locateBucket(location string) (Store, error) {
 			return nil, fmt.Errorf("the %s parameter is empty", name)
 		}
 	}
+
 	named := cmp.Or(q.Get("endpoint"), os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"))
 	endpoint, err := url.Parse(cmp.Or(named, "https://s3.amazonaws.com"))
-	if err != nil || endpoint.User != nil || (endpoint.Scheme != "http" && endpoint.Scheme != "https") || strings.Trim(endpoint.Path, "/") != "" {
+	isHTTP := err == nil && (endpoint.Scheme == "http" || endpoint.Scheme == "https")
+	if !isHTTP || endpoint.User != nil || strings.Trim(endpoint.Path, "/") != "" {
 		return nil, errors.New("the endpoint parameter must have the form https://host:port")
 	}
+
 	profile := newAWSProfile(q.Get("profile"))
 	provider, err := providerOf(q, profile)
 	if err != nil {
 		return nil, err
 	}
+
 	secure := endpoint.Scheme == "https"
 	transport, err := minio.DefaultTransport(secure)
 	if err != nil {
 		return nil, err
 	}
+
 	b := &bucket{
 		location: location, name: u.Host, prefix: strings.TrimPrefix(strings.Trim(u.Path, "/")+"/", "/"),
 		source: credentialSource{Provider: provider, profile: profile},
@@ -88,6 +94,7 @@ func locateBucket(location string) (Store, error) {
 	if secure {
 		b.bundleErr = trustBundle(transport.TLSClientConfig, profile.Profile)
 	}
+
 	transport.DialContext = b.dial
 	transport.MaxIdleConnsPerHost = aheadFiles // so that a readAhead reuses its connections
 	b.client, err = minio.New(endpoint.Host, &minio.Options{

@@ -25,6 +25,7 @@ func (r *Reader) Salvage(ctx context.Context, cluster Source, oldest uint64) err
 	if len(original.foreign) > 0 {
 		return nil
 	}
+
 	s := &salvageStore{Store: r.store, renamed: map[string]string{}, added: map[string]*io.SectionReader{}, release: r.release}
 	r.store, r.release = s, func() { s.release() }
 	objects := original.objects()
@@ -33,6 +34,7 @@ func (r *Reader) Salvage(ctx context.Context, cluster Source, oldest uint64) err
 			objects, s.renamed[f.Name] = append(objects, f.Object), o.Name
 		}
 	}
+
 	relist := func() { r.listed = catalogOf(objects); r.Catalog = r.listed }
 	var corrupt []string
 	diverged, tried := map[Timeline]bool{}, map[string]bool{}
@@ -45,12 +47,14 @@ func (r *Reader) Salvage(ctx context.Context, cluster Source, oldest uint64) err
 		grown, corrupt = false, append(corrupt, v.Damaged...)
 		objects = slices.DeleteFunc(objects, func(o Object) bool { return slices.Contains(v.Damaged, o.Name) })
 		relist()
+
 		for _, f := range r.files {
 			at := max(f.From, oldest)
-			if f.Kind != kindSegment || at > f.To.Revision || f.compareEnd(&r.oldest) <= 0 ||
-				diverged[f.Timeline] || tried[f.Name] || r.covers(f.Timeline, at) {
+			retained := f.Kind == kindSegment && at <= f.To.Revision && f.compareEnd(&r.oldest) > 0
+			if !retained || diverged[f.Timeline] || tried[f.Name] || r.covers(f.Timeline, at) {
 				continue
 			}
+
 			tried[f.Name] = true
 			switch base, err := r.borrowBase(ctx, cluster, f, at); {
 			case err == nil:
@@ -63,6 +67,7 @@ func (r *Reader) Salvage(ctx context.Context, cluster Source, oldest uint64) err
 			}
 		}
 	}
+
 	// Files that are still out of reach count as they did before, so that the end of a timeline is not lost silently.
 	for _, f := range r.orphaned {
 		if s.renamed[f.Name] != "" {

@@ -23,6 +23,7 @@ func (r *Reader) sourceLocks(ctx context.Context, p Point, locks *Locks) (source
 	for _, key := range slices.Sorted(maps.Keys(locks.unrecovered)) {
 		source.Unrecovered = append(source.Unrecovered, locks.unrecovered[key]...)
 	}
+
 	later := *r // r must not skip the files that this reader finds corrupt
 	later.trusting = false
 	read, ownPause := p, locks.pause
@@ -34,12 +35,14 @@ func (r *Reader) sourceLocks(ctx context.Context, p Point, locks *Locks) (source
 			locks, read.Moment, read.Span = atEnd, s.Last, s
 		}
 	}
+
 	source.Add(locks.Current()...)
 	if read.Span.Timeline != p.Span.Timeline && r.TargetHas != nil && r.TargetHas(ctx, read.Moment) {
 		source.AddPause(ownPause, p.Stamp)
 	} else {
 		source.AddPause(locks.pause, read.Stamp)
 	}
+
 	var e recovery.Evidence
 	rest := r.filesAfter(read)
 	for _, f := range rest {
@@ -55,6 +58,7 @@ func (r *Reader) sourceLocks(ctx context.Context, p Point, locks *Locks) (source
 			e.Longest = max(e.Longest, s.GiveUpTime())
 		}
 	}
+
 	for _, r := range locks.required {
 		source.Required = append(source.Required, r.Prefix)
 	}

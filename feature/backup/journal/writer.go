@@ -218,6 +218,7 @@ func (w *Writer) resume(ctx context.Context) error {
 			return disk.ExplainSandbox(err)
 		}
 	}
+
 	w.mustReload.Store(false)
 	w.recordResult(ctx, partPlacement, CheckPlacement(w.cfg.Store))
 	v, err := w.inspect(ctx, "")
@@ -236,6 +237,7 @@ func (w *Writer) resume(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	w.wanted.Store(0)
 	c, s := v.Catalog, v.newest()
 	if s == nil {
@@ -245,10 +247,12 @@ func (w *Writer) resume(ctx context.Context) error {
 	if err := w.renewClaim(ctx, &v); err != nil {
 		return err
 	}
+
 	w.update(func(a *command.JournalAck) {
 		a.Since, a.Durable = s.First().Revision, s.Last
 		w.updateStatus(c)
 	})
+
 	g, following := errgroup.WithContext(ctx)
 	pages := make(chan page, 8)
 	g.Go(func() error { w.fetch(following, s.Last, pages); return nil })
@@ -266,6 +270,7 @@ func (w *Writer) resume(ctx context.Context) error {
 		}
 		return err
 	}
+
 	if err := w.reportLocks(ctx); err != nil {
 		return err
 	}
@@ -388,15 +393,18 @@ func (w *Writer) write(ctx context.Context, c *Catalog, pages <-chan page) (end 
 	segment := newSegment(s.Last, w.cfg.Recipients)
 	var due <-chan time.Time
 	last := outlast(ctx, stopGrace) // a stopping writer stores its last changes
+
 	for late := false; ; {
 		_ = step(ctx, reading)
 		// An idle writer gets here too, because it receives an empty page every second.
 		if err := w.checkFiles(ctx, watch, segment.from.Revision, false); err != nil {
 			return err
 		}
+
 		raised := w.wantedRaised.Wait()
 		awaited := w.wanted.Load() > segment.from.Revision && len(pages) == 0
-		if !segment.empty() && (late || awaited || segment.full() || end != nil) {
+		urgent := late || awaited || end != nil
+		if !segment.empty() && (urgent || segment.full()) {
 			// Check that the base still exists. A location that was emptied or has lost its volume
 			// would accept a segment that could never be restored.
 			if p, ok := w.cfg.Store.(prober); ok && p.isMissing(ctx, s.base(s.Last.Revision).Name) {
@@ -411,6 +419,7 @@ func (w *Writer) write(ctx context.Context, c *Catalog, pages <-chan page) (end 
 		if end != nil {
 			return end
 		}
+
 		_ = step(ctx, idle)
 		select {
 		case p := <-pages:

@@ -25,6 +25,7 @@ func Effects(ctx context.Context, c Reader, r Request, oldest uint64, maybeEphem
 		covered   = map[string]bool{}          // the jobs whose source is under the prefix too
 		returned  = sync.OnceValues(func() (map[movedValue]bool, error) { return returnedValues(ctx, c, max(r.To, oldest), r.Index) })
 	)
+
 	err := HistoryLog(ctx, c, r.Prefix, max(r.To, oldest), min(cmp.Or(r.Last, r.Index), r.Index), ChangesOnly)(func(ch *command.Change) error {
 		author := command.DecodeAuthor(ch.Author)
 		if r.Author != "" && !author.Matches(r.Author) {
@@ -53,17 +54,20 @@ func Effects(ctx context.Context, c Reader, r Request, oldest uint64, maybeEphem
 		}
 		return nil
 	})
+
 	if maybeEphemeral && (recreates || err != nil) {
 		p.Add(command.Effect{
 			Kind:    command.EffectLifetime,
 			Summary: "keys that may have ended with a session at the source of their former mirror come back as permanent keys",
 		})
 	}
+
 	for _, job := range slices.Sorted(maps.Keys(sent)) {
 		if !covered[job] {
 			p.Merge(*sent[job])
 		}
 	}
+
 	for i := 0; i < len(revisions) && err == nil; i++ {
 		_, err = c.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error { return noteMoved(v, r.Prefix, revisions[i], p) })
 	}

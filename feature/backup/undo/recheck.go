@@ -19,7 +19,8 @@ func (it *item) recheck(v command.View, planned uint64) error {
 		return err
 	}
 	it.done = it.step.Conflict == "" && keyplan.Same(is, it.then) && rec.Session == "" // a holder may delete the key when it ends
-	if it.done || (is != nil && it.now != nil && is.ModifyRevision == it.now.ModifyRevision && is.ModifyRevision <= planned) {
+	unchanged := is != nil && it.now != nil && is.ModifyRevision == it.now.ModifyRevision && is.ModifyRevision <= planned
+	if it.done || unchanged {
 		return nil
 	}
 

@@ -129,6 +129,7 @@ func Run(ctx context.Context, c Cluster, req Request, report Report) (command.Un
 		current:   readCurrent(ctx, c, req.Prefix, req.Index),
 	}
 	defer r.current.stop()
+
 	made := func(rec command.Record) error {
 		if r.Sparse || r.Last > 0 || rec.CreateRevision > r.Index {
 			return nil
@@ -143,6 +144,7 @@ func Run(ctx context.Context, c Cluster, req Request, report Report) (command.Un
 		it.current = r.current.compacted
 		return r.add(ctx, it)
 	}
+
 	err := req.Past(func(ch command.Change) error {
 		if ch.Record.Key != it.step.Key {
 			if err := endKey(); err != nil {
@@ -162,6 +164,7 @@ func Run(ctx context.Context, c Cluster, req Request, report Report) (command.Un
 	if err == nil {
 		err = r.flush(ctx)
 	}
+
 	err = cmp.Or(r.finish(), err)
 	if err == nil && r.Last > 0 && !r.matched {
 		err = &NoMatchError{req: req, others: r.others}
@@ -255,7 +258,8 @@ func (r *run) add(ctx context.Context, it item) error {
 		}
 	}
 	if it.last != nil {
-		it.intact = !it.followed && ((it.last.Deleted && it.now == nil) || (!it.last.Deleted && keyplan.Same(&it.last.Record, it.now)))
+		stillDeleted := it.last.Deleted && it.now == nil
+		it.intact = !it.followed && (stillDeleted || (!it.last.Deleted && keyplan.Same(&it.last.Record, it.now)))
 		it.last = &command.Change{At: it.last.At} // drop the value to bound memory
 	}
 	it.step.Then, it.step.Now, it.step.Action = describe(it.then), describe(it.now), actionOf(it.now, it.then)
@@ -356,18 +360,21 @@ func (r *run) checkConflicts(v command.View) error {
 		if it.now != nil && it.now.ModifyRevision != s.Index {
 			s.Index, s.Time, s.Author = it.now.ModifyRevision, time.Time{}, nil
 		}
+
 		needed := r.dependsOnHistory(it)
 		if needed {
 			if err := r.readLastChange(v, it); err != nil {
 				return err
 			}
 		}
+
 		s.Conflict, it.meanwhile = r.conflictOf(it), nil
 		if inUse, err := it.disturbsSemaphore(v); inUse {
 			s.Conflict = command.ConflictLocked
 		} else if err != nil {
 			return err
 		}
+
 		// With Apply, the committer rechecks the keys that it is about to write.
 		if s.Conflict == command.ConflictMeanwhile || (s.Conflict == "" && r.Resumed && !r.Apply) {
 			if err := it.recheck(v, r.Index); err != nil {
@@ -377,6 +384,7 @@ func (r *run) checkConflicts(v command.View) error {
 				continue
 			}
 		}
+
 		count := &listed.changes
 		if s.Conflict != "" {
 			count = &listed.conflicts
@@ -389,6 +397,7 @@ func (r *run) checkConflicts(v command.View) error {
 			}
 		}
 	}
+
 	r.listed = listed
 	return nil
 }

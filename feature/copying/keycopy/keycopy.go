@@ -110,6 +110,7 @@ func (r *Request) addOperations(v command.View, sources []command.Record, s *Ste
 	if err != nil {
 		return err
 	}
+
 	var writes []command.TxnOp
 	replaced := map[string]bool{} // the sources of a move that are also targets
 	for i := range sources {
@@ -121,6 +122,7 @@ func (r *Request) addOperations(v command.View, sources []command.Record, s *Ste
 			s.Result.Ephemeral++
 			continue
 		}
+
 		if from.Session != "" && s.Result.MaybeEphemeral == "" {
 			if _, err := v.IsEphemeral(*from); err != nil { // skipsHeld tolerates only an unknown session
 				s.Result.MaybeEphemeral = from.Key
@@ -129,10 +131,12 @@ func (r *Request) addOperations(v command.View, sources []command.Record, s *Ste
 		if s.Result.MaybeEphemeral == "" && mirrored.MayEnd(r.Root+from.Key) {
 			s.Result.MaybeEphemeral = from.Key
 		}
+
 		if r.checksSources() {
 			// For a move, a conditional delete would not do, because it also succeeds if the key is gone.
 			s.Ops = append(s.Ops, keyplan.Check(from))
 		}
+
 		key := r.target(from.Key)
 		if key == "" && keyplan.Same(from, &command.Record{}) {
 			continue // the marker of a folder has no counterpart at the top level
@@ -148,6 +152,7 @@ func (r *Request) addOperations(v command.View, sources []command.Record, s *Ste
 		if err := r.checkSemaphores(v, from.Key, key); err != nil {
 			return err
 		}
+
 		to, err := v.Get(key)
 		exists := err == nil
 		if !exists && !errors.Is(err, command.ErrKeyNotFound) {
@@ -167,6 +172,7 @@ func (r *Request) addOperations(v command.View, sources []command.Record, s *Ste
 		}
 		writes = append(writes, keyplan.Write(key, &to, from))
 	}
+
 	for i := 0; r.Move && i < len(sources); i++ {
 		if key := sources[i].Key; !replaced[key] {
 			writes = append(writes, command.TxnOp{Verb: command.VerbDelete, Key: key})

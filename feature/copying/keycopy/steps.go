@@ -138,6 +138,7 @@ func (r *Request) preview(v command.View, last string) (total uint64, err error)
 		}
 		return from, err == nil && !skip
 	}
+
 	if r.Move {
 		err = v.Locks(r.From, func(key, _ string) bool { conflict = lockedError(key); return false })
 	}
@@ -149,6 +150,7 @@ func (r *Request) preview(v command.View, last string) (total uint64, err error)
 			return goOn()
 		})
 	}
+
 	if err == nil && goOn() && !r.Overwrite {
 		err = v.Scan(r.To, r.target(last), func(to command.Record) bool {
 			if from, ok := sourceOf(to.Key); ok && !keyplan.Same(&from, &to) {
@@ -157,6 +159,7 @@ func (r *Request) preview(v command.View, last string) (total uint64, err error)
 			return goOn()
 		})
 	}
+
 	if growth := len(r.To) - len(r.From); err == nil && goOn() && growth > 0 {
 		err = v.ScanKeys(r.From, last, func(key string, _ uint64) bool {
 			if len(key)+growth > command.MaxKey {
@@ -165,6 +168,7 @@ func (r *Request) preview(v command.View, last string) (total uint64, err error)
 			return goOn()
 		})
 	}
+
 	if err = cmp.Or(err, conflict); err == nil {
 		total, _, err = v.TreeSize(r.From)
 	}

@@ -94,7 +94,8 @@ func (c *mirrorCoverage) isLaterThanMirrors(to *Info, it *Item) bool {
 func (c *mirrorCoverage) wasMirroredFromElsewhere(to *Info, it *Item) bool {
 	for _, m := range slices.Backward(to.Released) {
 		if m.Contains(to.Scope.Prefix + it.Key) {
-			return it.Revision <= m.Until && m.OwnerCluster != "" && c.Cluster != "" && c.Cluster != to.Cluster && m.OwnerCluster != c.Cluster
+			clustersKnown := m.OwnerCluster != "" && c.Cluster != ""
+			return it.Revision <= m.Until && clustersKnown && c.Cluster != to.Cluster && m.OwnerCluster != c.Cluster
 		}
 	}
 	return false

@@ -151,7 +151,8 @@ func (e *targetEffects) ofNames(ctx context.Context, from *Snapshot, planKeys Ke
 func (e *targetEffects) needsPreview() bool {
 	spec := &e.task.Spec
 	hidesSessions := e.file != nil || !spec.From.Local() || slices.ContainsFunc(e.from.Mirrors, func(m Owned) bool { return m.Copy.Ephemeral })
-	return spec.Overwrites() || spec.Mode == command.ModeMove || (spec.Kind == command.JobSend && !spec.AllowPermanent && hidesSessions)
+	mayMakePermanent := spec.Kind == command.JobSend && !spec.AllowPermanent && hidesSessions
+	return spec.Overwrites() || spec.Mode == command.ModeMove || mayMakePermanent
 }
 
 // ofPreview compares the source with the target.

@@ -79,7 +79,8 @@ func (e equality) onlyHeld(p pair) bool {
 // endsLock reports whether resolving the pair would delete a locked key or change when it expires. Either
 // would free the lock without a lock delay, while its holder still runs.
 func (e equality) endsLock(p pair) bool {
-	return e.keepLocks && p.to != nil && p.to.Locked && (p.from == nil || (p.from.TTL != 0 && e.diff(p)&command.AttrTTL != 0))
+	protected := e.keepLocks && p.to != nil && p.to.Locked
+	return protected && (p.from == nil || (p.from.TTL != 0 && e.diff(p)&command.AttrTTL != 0))
 }
 
 // leavesOut reports whether a send must not create the key. A mirror does, because it also copies the delete.

@@ -392,12 +392,14 @@ func (m *Mirror) resync(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	last := m.cursor
 	m.rememberPosition()
 	if err := m.advance(ctx, nil, Cursor{Reached: m.reached}); err != nil {
 		return err
 	}
 	m.needsResync = false
+
 	began := time.Now()
 	from, err := m.from.Snapshot(ctx, SnapshotOptions{})
 	if err != nil {
@@ -408,9 +410,11 @@ func (m *Mirror) resync(ctx context.Context) error {
 		// Nothing was written, so the cursor still holds. A resumed job needs it for the same check.
 		return cmp.Or(m.advance(ctx, nil, last), err)
 	}
+
 	m.fromInfo.LockPause = max(m.fromInfo.LockPause, from.LockPause)
 	m.ephemeral.CompareAndSwap(false, from.ephemeral) // a key may get a session and keep its value
 	m.onlyEnding = from.ephemeral && !from.lasting
+
 	m.Counter.resetComparison()
 	c := copier{from: from, to: m.recipient(), mode: command.ModeRepair, next: Batch{Mirror: m.ID, Expect: m.stored}}
 	rules := m.equality()
@@ -422,6 +426,7 @@ func (m *Mirror) resync(ctx context.Context) error {
 		m.requestResync("two reads of the source disagreed about %d keys", n)
 		return errSourceInconsistent
 	}
+
 	if err := m.markReplaced(ctx); err != nil {
 		return err
 	}
@@ -453,6 +458,7 @@ func (m *Mirror) findLosses(ctx context.Context, reject bool) error {
 		return err
 	}
 	defer from.Close()
+
 	var (
 		count uint64
 		first string
@@ -472,6 +478,7 @@ func (m *Mirror) findLosses(ctx context.Context, reject bool) error {
 	if err != nil {
 		return err
 	}
+
 	var effects, notes []string
 	if n := len(m.ending); n > 0 {
 		key := m.toInfo.Scope.Prefix + m.ending[0]
@@ -482,6 +489,7 @@ func (m *Mirror) findLosses(ctx context.Context, reject bool) error {
 		effects = append(effects, fmt.Sprintf("make keys permanent that have a session, lease or TTL at the source (%d, such as %q)", count, first))
 		notes = append(notes, fmt.Sprintf("keys that have lost their session, lease or TTL, and are now permanent at the target: %d, such as %q", count, first))
 	}
+
 	if key := from.LockInUse; key != nil && !m.locked {
 		if reject {
 			return command.ErrInvalidJob.With("the source has locks that are reserved for an earlier holder or have waiters (such as %q), and they could get a second holder: "+
@@ -490,6 +498,7 @@ func (m *Mirror) findLosses(ctx context.Context, reject bool) error {
 		m.locked = true
 		notes = append(notes, fmt.Sprintf("the source has locks that are reserved for an earlier holder or have waiters, such as %q", *key))
 	}
+
 	if reject && len(effects) > 0 {
 		return command.ErrInvalidJob.With("the switchover would %s, and their locks could get a second holder: "+
 			"stop their clients and switch again, switch with --yes, or resume the job to keep mirroring", strings.Join(effects, " and "))

@@ -102,7 +102,8 @@ func (q *Query) list(t table) (p Page, err error) {
 	var read, carried uint64
 	add := func(it *Item) bool {
 		n := len(p.Items)
-		p.More = n == pageKeys || (n == q.Limit && n > 0) || read >= readBytes || carried >= pageBytes
+		atLimit := n == q.Limit && n > 0
+		p.More = n == pageKeys || atLimit || read >= readBytes || carried >= pageBytes
 		if p.More {
 			return false
 		}

@@ -62,7 +62,8 @@ func (m *Mirror) checkNotEmptied(ctx context.Context, from *Snapshot) error {
 	var missing string
 	lost, _, err := m.countLost(ctx, from, func(key string) { missing = strings.Clone(key) })
 	routine := lost < manyLost && from.At.Revision > m.reached.Revision
-	if err != nil || lost == 0 || (routine && (m.AllowEmpty || m.onlyEnding)) {
+	tolerated := routine && (m.AllowEmpty || m.onlyEnding)
+	if err != nil || lost == 0 || tolerated {
 		return err
 	}
 	check := deletionCheck{source: from}

@@ -51,6 +51,7 @@ func (c *call) apply(ctx context.Context, b *Batch, items []Item, invalid []Reje
 	} else if len(items) == 0 {
 		return a, false, c.awaitRequired(ctx)
 	}
+
 	t := &command.RemoteCopy{Mirror: b.Mirror, Expect: b.Expect, Writes: make([]command.CopiedWrite, 0, len(items))}
 	indexes := make([]int, 0, len(items)) // maps each write to its index in items
 	for i := range items {
@@ -73,12 +74,14 @@ func (c *call) apply(ctx context.Context, b *Batch, items []Item, invalid []Reje
 				return Applied{}, false, err
 			}
 		}
+
 		indexes = append(indexes, i)
 		t.Writes = append(t.Writes, command.CopiedWrite{
 			KV: command.KV{Key: key, Value: it.Value, Flags: it.Flags}, TTL: it.TTL, Delete: it.Deleted, Touch: b.Touch,
 			Revision: it.Revision, Written: it.Written,
 		})
 	}
+
 	if b.Cursor != nil && b.Mirror != "" {
 		t.Cursor = b.Cursor.stored(len(a.Rejected) > 0)
 	} else if len(t.Writes) == 0 {
@@ -93,10 +96,12 @@ func (c *call) apply(ctx context.Context, b *Batch, items []Item, invalid []Reje
 			return Applied{}, false, err
 		}
 	}
+
 	res, err := c.propose(ctx, t)
 	if err != nil || !res.OK {
 		return Applied{}, err == nil, err
 	}
+
 	a.Cursor = t.Cursor
 	if res.Txn != nil {
 		for _, failed := range res.Txn.Errors {

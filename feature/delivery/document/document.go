@@ -70,6 +70,7 @@ func Parse(format Format, text []byte, prefix string, warn func(string)) ([]comm
 		lineEndings = append([]string{envCarriageReturn, envCarriageReturn}, lineEndings...)
 	}
 	source := strings.NewReplacer(lineEndings...).Replace(string(text))
+
 	if i := strings.IndexByte(source, 0); i >= 0 {
 		return nil, problem.New("check that this is a text file, and save it as UTF-8", "line %d contains a zero byte", lineAt(source, i))
 	}
@@ -79,6 +80,7 @@ func Parse(format Format, text []byte, prefix string, warn func(string)) ([]comm
 	if strings.HasPrefix(source, "```") {
 		return nil, problem.New("remove it and the closing one", "line 1 is a Markdown code fence")
 	}
+
 	var root *node
 	var err error
 	switch format {
@@ -96,10 +98,12 @@ func Parse(format Format, text []byte, prefix string, warn func(string)) ([]comm
 	if err != nil {
 		return nil, err
 	}
+
 	if !root.kind.isContainer() {
 		return nil, problem.New("check the format, or store the file as one value with holdfast kv put KEY @FILE",
 			"line %d: the document is a single value, not a map or a list", root.line)
 	}
+
 	var f flattener
 	if err := f.addContainer(prefix, member{node: root}, true); err != nil {
 		return nil, err

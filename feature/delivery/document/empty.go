@@ -23,7 +23,8 @@ func Emptied(loaded, stored []command.Record, prefix string) (keys []string) {
 		path := paths[len(paths)-1]
 		k, _ := decodeFlags(r.Flags)
 		merged, shortened := k == kindMap && before[path] == kindMap, k == kindList && before[path] == kindList && path != ""
-		if had[path] && !has[path] && before[path].isContainer() && !merged && !shortened {
+		emptied := had[path] && !has[path] && before[path].isContainer()
+		if emptied && !merged && !shortened {
 			keys = append(keys, r.Key)
 		}
 	}

@@ -94,7 +94,8 @@ func VariableName(text string) string {
 		text = "_" + text
 	}
 	return strings.Map(func(r rune) rune {
-		if ('a' <= r && r <= 'z') || ('A' <= r && r <= 'Z') || ('0' <= r && r <= '9') {
+		isLetter := ('a' <= r && r <= 'z') || ('A' <= r && r <= 'Z')
+		if isLetter || ('0' <= r && r <= '9') {
 			return r
 		}
 		return '_'

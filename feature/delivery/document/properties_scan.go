@@ -49,11 +49,13 @@ func propertyEntries(source string) iter.Seq[propertyEntry] {
 					continue
 				}
 			}
+
 			entry.text = append(entry.text, text...)
 			if backslashes := len(text) - len(strings.TrimRight(text, `\`)); backslashes%2 == 1 {
 				entry.text = entry.text[:len(entry.text)-1]
 				continue
 			}
+
 			if separated || entry.document == 0 {
 				entry.document++
 			}

@@ -42,9 +42,12 @@ func countYAMLEntries(source string) (entries int) {
 		if blockIndent >= 0 && (indent > blockIndent || strings.TrimSpace(line) == "") {
 			continue
 		}
+
 		blockIndent, atValue = -1, true
 		for i := indent; i < len(line); i++ {
-			switch c, spaceFollows := line[i], i+1 == len(line) || line[i+1] <= ' '; {
+			c, spaceFollows := line[i], i+1 == len(line) || line[i+1] <= ' '
+			marksEntry := c == ':' || (c == '-' && atValue)
+			switch {
 			case quote == '"' && c == '\\':
 				i++
 			case quote != 0:
@@ -66,7 +69,7 @@ func countYAMLEntries(source string) (entries int) {
 				depth++
 			case depth > 0 && (c == ']' || c == '}'):
 				depth--
-			case depth > 0 && c == ',', depth == 0 && spaceFollows && (c == ':' || (c == '-' && atValue)):
+			case depth > 0 && c == ',', depth == 0 && spaceFollows && marksEntry:
 				entries, atValue = entries+1, true
 			default:
 				atValue = depth > 0 && c == ':' && (spaceFollows || atValue)

@@ -103,6 +103,7 @@ func (r *reader) readDir(folder, location string, parents []string) error {
 	if err != nil {
 		return directoryProblem(filepath.Join(r.dir, folder), err)
 	}
+
 	r.Folders[r.prefix+folder] = true
 	for _, e := range entries {
 		r.entries++
@@ -110,6 +111,7 @@ func (r *reader) readDir(folder, location string, parents []string) error {
 			return problem.New("check the path, or use holdfast kv import for bulk data",
 				"%s has more than %d files or %s", r.dir, maxEntries, units.Bytes(maxTotalSize))
 		}
+
 		name, at := folder+e.Name(), path.Join(location, e.Name())
 		if e.Name() == OriginFile {
 			continue
@@ -118,6 +120,7 @@ func (r *reader) readDir(folder, location string, parents []string) error {
 			r.Skipped = append(r.Skipped, name)
 			continue
 		}
+
 		if e.Type() == fs.ModeSymlink {
 			if at, err = r.resolve(name, at); err != nil {
 				return err

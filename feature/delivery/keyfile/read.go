@@ -87,6 +87,7 @@ func ReadKeys(f *os.File, names foreign.Names, add func(remotecopy.Item) error) 
 		}
 		return Info{Source: command.BulkSource{Cluster: info.Cluster, ACLMode: info.ACLMode, Root: "/"}, Mirrored: info.Mirrored}, err
 	}
+
 	names.MayBeOurs = true
 	add = names.Adding(add)
 	for p, err := range kvexport.ParsePairs(whole()) {

@@ -65,6 +65,7 @@ func NewPlan(desired, stored []command.Record, o Options) (*Plan, error) {
 			users[key] = r.Session
 		}
 	}
+
 	p := &Plan{}
 	for _, want := range desired {
 		if err := CheckKey(want.Key); err != nil {
@@ -87,6 +88,7 @@ func NewPlan(desired, stored []command.Record, o Options) (*Plan, error) {
 			p.Changes = append(p.Changes, Change{Action: Update, Key: want.Key, Old: old, New: want})
 		}
 	}
+
 	for _, old := range stored {
 		switch _, undesired := remaining[old.Key]; {
 		case !undesired:
@@ -100,6 +102,7 @@ func NewPlan(desired, stored []command.Record, o Options) (*Plan, error) {
 			p.Changes = append(p.Changes, Change{Action: Delete, Key: old.Key, Old: old})
 		}
 	}
+
 	slices.SortFunc(p.Changes, func(a, b Change) int { return strings.Compare(a.Key, b.Key) })
 	return p, nil
 }

@@ -71,6 +71,7 @@ func ParsePairs(r io.Reader) iter.Seq2[client.Pair, error] {
 			}
 			yield(client.Pair{}, at)
 		}
+
 		inArray, err := BeginsArray(in)
 		if errors.Is(err, io.EOF) {
 			return // nothing to import
@@ -82,6 +83,7 @@ func ParsePairs(r io.Reader) iter.Seq2[client.Pair, error] {
 			fail(err)
 			return
 		}
+
 		var last json.RawMessage
 		truncated := false
 		for !inArray || d.More() {
@@ -96,9 +98,11 @@ func ParsePairs(r io.Reader) iter.Seq2[client.Pair, error] {
 				fail(err)
 				return
 			}
+
 			// The next export of a concatenation begins at a record with an origin.
 			truncated = truncated || (bytes.Contains(raw, []byte(`"origin"`)) && marksOf(raw).Origin != nil && marksOf(last).More)
 			last = raw
+
 			p, reason := parsePair(raw)
 			if reason != "" {
 				yield(p, &FormatError{offset: skipped + d.InputOffset() - int64(len(raw)), reason: reason})
@@ -108,6 +112,7 @@ func ParsePairs(r io.Reader) iter.Seq2[client.Pair, error] {
 				return
 			}
 		}
+
 		if _, err := d.Token(); err != nil { // the end of the array
 			fail(err)
 			return

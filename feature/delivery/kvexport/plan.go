@@ -94,6 +94,7 @@ const MaybeEphemeral = "a key may end with its session, but an imported copy is 
 func PlanImport(ctx context.Context, c *client.Client, file io.Reader, change command.BulkChange) (plan command.Plan, unfit bool, _ error) {
 	in := bufio.NewReader(file)
 	NoteSetAside(&plan, in)
+
 	var extent Extent
 	changed := map[string]fingerprint{}
 	for p, err := range ParsePairs(in) {
@@ -110,6 +111,7 @@ func PlanImport(ctx context.Context, c *client.Client, file io.Reader, change co
 		extent.Add(key)
 		changed[key] = fingerprintOf(p)
 	}
+
 	ask := func() (command.Plan, error) {
 		change.Keys = nil
 		for _, key := range slices.Sorted(maps.Keys(changed)) {
@@ -130,6 +132,7 @@ func PlanImport(ctx context.Context, c *client.Client, file io.Reader, change co
 			found, err = ask()
 		}
 	}
+
 	unfit = plan.Kinds().Has(command.EffectOverwrite)
 	plan.Merge(found)
 	return plan, unfit, err

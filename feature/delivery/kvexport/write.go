@@ -12,6 +12,7 @@ func Write(w io.Writer, lines, markMore bool, records func(each func(Record) err
 	if lines {
 		before, between, after = "", "\n", "\n"
 	}
+
 	n := 0
 	write := func(p Record) error {
 		b, err := json.Marshal(p)
@@ -29,6 +30,7 @@ func Write(w io.Writer, lines, markMore bool, records func(each func(Record) err
 		_, err = w.Write(b)
 		return err
 	}
+
 	var held *Record // A record is written once it is known whether another follows.
 	marks := lines && markMore
 	err := records(func(p Record) (err error) {
@@ -45,6 +47,7 @@ func Write(w io.Writer, lines, markMore bool, records func(each func(Record) err
 	if err == nil && held != nil {
 		err = write(*held)
 	}
+
 	switch {
 	case err != nil:
 		return err

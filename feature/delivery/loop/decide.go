@@ -148,8 +148,10 @@ func (s *State[T]) offered(p Policy, e Event[T], now time.Time) Action {
 	if s.Refused.ID != v.ID {
 		s.Refused, s.run.refusal = setback{}, nil
 	}
-	switch failed, due := s.Retry(p, v.ID, now); {
-	case e.Err != nil || s.Step == Restoring || (failed && (!due || !e.Retry)):
+	failed, due := s.Retry(p, v.ID, now)
+	awaitsRetry := failed && (!due || !e.Retry)
+	switch {
+	case e.Err != nil || s.Step == Restoring || awaitsRetry:
 		return s.idle(p, e, now)
 	case !e.Changes && v.ID == s.Current.ID:
 		return Write // This only renews the target's notes.
@@ -214,6 +216,7 @@ func (s *State[T]) conclude(p Policy, e Event[T], now time.Time) Action {
 	s.run.unhealthy, s.run.verified = e.Err, e.Err == nil
 	s.Current.WasHealthy = s.Current.WasHealthy || e.Err == nil
 	s.expire(p, now)
+
 	switch {
 	case r.Evidence == notUndone || r.Evidence == proven:
 	case e.Err != nil:
@@ -223,10 +226,12 @@ func (s *State[T]) conclude(p Policy, e Event[T], now time.Time) Action {
 	default:
 		r.Evidence = recovered
 	}
+
 	if e.Err == nil {
 		s.Down = setback{}
 		return Wait
 	}
+
 	begins := s.Down.At.IsZero()
 	if begins || reloaded {
 		s.Down.At = now
@@ -234,14 +239,17 @@ func (s *State[T]) conclude(p Policy, e Event[T], now time.Time) Action {
 	if begins && now.Sub(s.run.lastReload.At) < time.Hour {
 		s.Down.Probes = s.run.lastReload.Probes
 	}
+
 	booting := s.Current.WasHealthy && !s.run.wasWell && e.Kind != Exited
+	mayReload := p.Reloads && begins && !reloaded
 	switch {
 	case booting && p.Watches && s.Down.Probes < bootPauses:
-	case booting && !p.Watches && p.Reloads && begins && !reloaded: // A single run cannot wait for a pause.
+	case booting && !p.Watches && mayReload: // A single run cannot wait for a pause.
 		return Reload
 	case len(s.Earlier) > 0:
 		// A command that could not see the program's health before has only the restored version to compare with.
-		s.run.suspected = (before == unknown && (!p.Monitors || (e.Kind == Exited && !s.Current.WasHealthy))) || (!p.Watches && booting)
+		unobserved := before == unknown && (!p.Monitors || (e.Kind == Exited && !s.Current.WasHealthy))
+		s.run.suspected = unobserved || (!p.Watches && booting)
 		return s.revert(now)
 	case e.Kind == Exited && r.Evidence == outage: // No version works, so the next command starts with the newest.
 		*r = setback{}

@@ -141,7 +141,8 @@ func (d *Driver[T]) report() error {
 
 // monitor turns verdicts into events in the background of a watch, unless that is happening already.
 func (d *Driver[T]) monitor(ctx context.Context) {
-	if !d.Policy.Watches || !d.Policy.Monitors || d.stopMonitor != nil || (d.Policy.Supervises && !d.State.run.loaded) {
+	wanted := d.Policy.Watches && d.Policy.Monitors
+	if !wanted || d.stopMonitor != nil || (d.Policy.Supervises && !d.State.run.loaded) {
 		return
 	}
 	current, stop := context.WithCancel(ctx)
@@ -165,7 +166,8 @@ func (d *Driver[T]) AwaitVerdict(ctx context.Context) {
 	for ctx.Err() == nil {
 		d.Lock()
 		s, handled := d.State, d.handled.Wait()
-		open := d.stopMonitor != nil && len(s.Earlier) > 0 && s.run.health != well && s.Step != Restoring && !d.Target.Emptied()
+		onProbation := len(s.Earlier) > 0 && s.run.health != well && s.Step != Restoring
+		open := d.stopMonitor != nil && onProbation && !d.Target.Emptied()
 		d.Unlock()
 		if !open {
 			return

@@ -57,6 +57,7 @@ func (s State[T]) Report(p Policy) Report {
 	case r.unhealthy != nil:
 		return Report{Failure: r.unhealthy, Excused: r.excused}
 	default:
-		return Report{Applied: s.Step == Settled && r.offer.Kind == Offered && r.offer.Version.ID == s.Current.ID && (r.verified || !p.Monitors)}
+		offerIsCurrent := r.offer.Kind == Offered && r.offer.Version.ID == s.Current.ID
+		return Report{Applied: s.Step == Settled && offerIsCurrent && (r.verified || !p.Monitors)}
 	}
 }

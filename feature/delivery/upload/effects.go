@@ -26,6 +26,7 @@ func (p *Plan) Effects(ctx context.Context) (all command.Plan, warnings []comman
 	if len(p.Changes) == 0 {
 		return all, nil, nil
 	}
+
 	var balance effect.Balance
 	for _, c := range p.Changes {
 		switch c.Action {
@@ -35,6 +36,7 @@ func (p *Plan) Effects(ctx context.Context) (all command.Plan, warnings []comman
 			balance.Delete(c.Old.Value)
 		}
 	}
+
 	for i, o := range p.parts {
 		change := command.BulkChange{Prefix: o.target, Source: p.sourceOf(ctx, o, &all)}
 		for _, c := range o.changes {
@@ -47,6 +49,7 @@ func (p *Plan) Effects(ctx context.Context) (all command.Plan, warnings []comman
 		if err != nil {
 			return all, nil, err
 		}
+
 		// Released versions let a strict script promote files from one prefix to another again and again.
 		if !found.Enforced && change.Source != nil && o.Cluster == o.cluster && o.Prefix+o.folder != o.target {
 			warnings = append(warnings, take(&found, command.EffectMismatch)...)
@@ -59,6 +62,7 @@ func (p *Plan) Effects(ctx context.Context) (all command.Plan, warnings []comman
 			return all, nil, err
 		}
 	}
+
 	// If no name remains, every reader loses its keys, even if their values only get new names.
 	kept := len(p.Unchanged) + p.Count(keysync.Update)
 	if n := p.Count(keysync.Delete); p.prune && n > 0 && len(p.source.Records) > 0 && kept == 0 {
@@ -66,6 +70,7 @@ func (p *Plan) Effects(ctx context.Context) (all command.Plan, warnings []comman
 		summary := fmt.Sprintf("none of the keys under %q is in %s, so all of them are deleted", cmp.Or(p.source.Prefix, "/"), p.source.Name)
 		all.Add(command.Effect{Kind: command.EffectMassDelete, Summary: summary, Count: n, Required: true})
 	}
+
 	err = p.addOwnToken(ctx, &all)
 	return all, warnings, err
 }
@@ -154,7 +159,8 @@ func (p *Plan) addRenamedValues(ctx context.Context, o *part, all *command.Plan)
 		if !p.source.IsDocument() {
 			from = origin.OfValue(filepath.Join(o.path, name), c.New.Value)
 		}
-		renamed := variables[name] != "" || (!p.source.IsDocument() && from.Mode.Enforces() && (from.Cluster != o.Cluster || from.Prefix != o.Prefix+name))
+		fromElsewhere := from.Cluster != o.Cluster || from.Prefix != o.Prefix+name
+		renamed := variables[name] != "" || (!p.source.IsDocument() && from.Mode.Enforces() && fromElsewhere)
 		if !renamed || c.Action == keysync.Delete {
 			continue
 		}

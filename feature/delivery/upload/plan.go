@@ -75,7 +75,8 @@ func (p *Plan) checkErasure(allowEmpty bool) error {
 	}
 	onlyValue := len(s.Records) == 1 && (!s.IsDocument() || len(p.stored) == 1) // such as a block list
 	for _, c := range p.Changes {
-		if !hasValues && document.HasValue(c.Old) && ((c.Action == keysync.Update && !onlyValue) || (c.Action == keysync.Delete && p.prune)) {
+		erases := (c.Action == keysync.Update && !onlyValue) || (c.Action == keysync.Delete && p.prune)
+		if !hasValues && document.HasValue(c.Old) && erases {
 			return problem.New("check its contents, or add --allow-empty",
 				"nothing was changed, because %s has only empty values, and would erase %q", s.Name, c.Key)
 		}

@@ -40,8 +40,9 @@ func Directory(dir, prefix string, filter keydir.Filter) (Source, error) {
 // ReadOrigin sets the origin of a document from its file, which may be nil, its raw contents and its decoded text.
 func (s *Source) ReadOrigin(file *os.File, raw, text []byte) {
 	s.file, s.origins, s.digest = file, origin.OfDocument(origin.PathOf(file), text), origin.ContentDigest(raw)
-	s.partial = bytes.HasPrefix(text, []byte(origin.PartialComment)) || bytes.Contains(text, []byte("\n"+origin.PartialComment)) ||
-		((s.Format == document.YAML || s.Format == document.Properties) && origin.LacksEndComment(text))
+	markedPartial := bytes.HasPrefix(text, []byte(origin.PartialComment)) || bytes.Contains(text, []byte("\n"+origin.PartialComment))
+	needsEndComment := s.Format == document.YAML || s.Format == document.Properties
+	s.partial = markedPartial || (needsEndComment && origin.LacksEndComment(text))
 }
 
 // IsDocument reports whether the source is a document. Its values can delete the keys of old ones, as a shorter list does.

@@ -126,6 +126,7 @@ func (f *finder) dialMembers(ctx context.Context, waiting []string) (best *uplin
 			(<-attempts).link.close()
 		}
 	}()
+
 	var failures []attempt
 	var settle <-chan time.Time
 	var accepted atomic.Int32 // the running attempts that have a connection
@@ -147,6 +148,7 @@ func (f *finder) dialMembers(ctx context.Context, waiting []string) (best *uplin
 		case best != nil && settle == nil:
 			settle = time.After(settleAfter)
 		}
+
 		select {
 		case a := <-attempts:
 			running--
@@ -168,6 +170,7 @@ func (f *finder) dialMembers(ctx context.Context, waiting []string) (best *uplin
 			return best, nil
 		}
 	}
+
 	if best != nil {
 		return best, nil
 	}

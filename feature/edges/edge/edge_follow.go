@@ -202,25 +202,30 @@ func (f *follower) sendPosition(ctx context.Context, wait time.Duration) (_ prot
 	}
 	p.Restrictions = protocol.RestrictionsIn(state.Catalog)
 	p.Doubt, f.reported = f.doubt.Load() || f.cfg.Replica.Corruptions() != nil, bytesutil.MustJSON(p.Report)
+
 	plan, err := protocol.FromJSON[protocol.Plan](f.from.link.Call(ctx, protocol.MethodBegin, bytesutil.MustJSON(p), wait))
 	if u, err = protocol.DecodeUpdate(plan.Catalog, err); err != nil {
 		return plan, u, err
 	} else if u.Head == nil {
 		return plan, u, fmt.Errorf("%s sent a plan without a head", f.from.link.Peer.Name)
 	}
+
 	if !plan.Resumes {
 		f.unfinished.dropChanges()
 	}
 	f.loss.Lost, f.loss.LostAfter = plan.Lost, plan.LostAfter
+
 	heard := hasRecoveredCatalog(plan, state.Head, state.Catalog) && f.heard.has(f.cfg.Replica, state.Head)
 	if !heard {
 		if err = f.reportLocks(ctx, plan, state.Head); err != nil { // the new catalog lacks the locks' sessions
 			return plan, u, err
 		}
 	}
+
 	if err = f.closeGap(ctx, &u); err != nil {
 		return plan, u, err
 	}
+
 	next := u.CatalogAfter(f.cfg.Replica.State().Catalog)
 	if heard && !hasRecoveredCatalog(plan, state.Head, next) { // another recovery may have lost the report
 		err = f.reportLocks(ctx, plan, state.Head)
@@ -233,6 +238,7 @@ func (f *follower) sendPosition(ctx context.Context, wait time.Duration) (_ prot
 	} else if err == nil {
 		err = f.reportMissedLocks(ctx, plan, state.Head, next)
 	}
+
 	if keeps := f.losesPrefixes(next); err == nil && f.keepsLostPrefixes.Swap(keeps) != keeps {
 		f.rerouted.Notify()
 	}
@@ -262,12 +268,14 @@ func (f *follower) fetchAll(ctx context.Context) (err error) {
 			f.status.setLevel(false)
 			continue
 		}
+
 		if records := f.counts.changes.Load() - applied; !caughtUp && records > 0 && from > 0 {
 			f.status.caughtUp(command.CatchUp{Kind: command.CopyDelta, Records: records, Bytes: f.received - received, Seconds: time.Since(began).Seconds()})
 		}
 		if state := replica.State(); !caughtUp && state.Held.Includes(state.Wanted()) {
 			replica.DiscardWork() // no synchronization will resume an interrupted download
 		}
+
 		noRoom := f.roomForPrefixes.Check(replica)
 		caughtUp = true
 		if !replica.State().Held.Includes(f.offered) && f.from.interleaves() && (noRoom == nil || f.once) {
@@ -277,6 +285,7 @@ func (f *follower) fetchAll(ctx context.Context) (err error) {
 			f.synced = true
 			return errRestart
 		}
+
 		if !f.once {
 			f.copying.Store(false)
 			f.interrupted.Store(false)
@@ -286,6 +295,7 @@ func (f *follower) fetchAll(ctx context.Context) (err error) {
 			f.status.noteWrite(nil) // the edge has caught up, so its disk accepts writes again
 			f.rerouted.Notify()
 		}
+
 		for busy = true; busy && !f.doubt.Load(); {
 			if busy, err = f.backfill(ctx); err != nil {
 				return fmt.Errorf("fetch older history from %s: %w", f.from.link.Peer.Name, err)
@@ -337,11 +347,13 @@ func (f *follower) fetch(ctx context.Context, hurry bool) (protocol.Update, erro
 	if report := bytesutil.MustJSON(f.report()); !bytes.Equal(report, f.reported) {
 		req.Report, f.reported = report, report
 	}
+
 	sent := node.Now(f.Clock())
 	u, err := protocol.DecodeUpdate(link.Call(ctx, protocol.MethodFetch, req.Encode(), req.Wait))
 	if err != nil || u.Restart {
 		return u, err
 	}
+
 	f.received += uint64(len(u.Encoded))
 	took := f.Clock().Monotonic() - sent.Monotonic
 	if hurry && u.More && req.MaxBytes == f.page.get() {
@@ -349,6 +361,7 @@ func (f *follower) fetch(ctx context.Context, hurry bool) (protocol.Update, erro
 	} else if len(u.Encoded) >= req.MaxBytes/4 {
 		f.page.renew(link.RoundTrip()) // a steady stream of writes does not fill its pages
 	}
+
 	if len(u.Route) > 0 {
 		r, err := protocol.FromJSON[protocol.Route](u.Route, nil)
 		if err != nil {
@@ -358,6 +371,7 @@ func (f *follower) fetch(ctx context.Context, hurry bool) (protocol.Update, erro
 		f.status.rerouted(f.upstream.Load())
 		f.rerouted.Notify()
 	}
+
 	if err := f.closeGap(ctx, &u); err != nil {
 		return u, err
 	}
@@ -375,6 +389,7 @@ func (f *follower) fetch(ctx context.Context, hurry bool) (protocol.Update, erro
 	if err != nil {
 		return u, err
 	}
+
 	if u.HasProof {
 		f.rolledBack.Store(false) // the cluster may have regained the revisions
 		f.reader.Prove(sent.Before(-min(u.Proof, took)))
@@ -417,6 +432,7 @@ func (f *follower) store(ctx context.Context, s step, u *protocol.Update) error 
 	if reveals {
 		next.Staged, next.Changes, next.Deferred = s.staged, s.changes, u.Deferred
 	}
+
 	if u.NewCatalog {
 		next.Catalog = u.CatalogAfter(state.Catalog).DiffFrom(state.Catalog)
 	}
@@ -424,11 +440,13 @@ func (f *follower) store(ctx context.Context, s step, u *protocol.Update) error 
 	if i >= 0 && f.losesPrefixes(state.Catalog.With(next.Catalog)) {
 		next.Catalog.Put = slices.Delete(slices.Clone(next.Catalog.Put), i, i+1)
 	}
+
 	if reveals {
 		f.relay.lastChange.Store(min(last.Revision, s.head.Revision))
 	} else if s.head == state.Head && !u.ChangesCatalog() && !s.stages {
 		return nil
 	}
+
 	f.counts.changes.Add(uint64(len(s.changes)))
 	err := f.persist(ctx, func() error {
 		if now := f.cfg.Replica.State().Head; now != state.Head {
@@ -447,6 +465,7 @@ func (f *follower) store(ctx context.Context, s step, u *protocol.Update) error 
 		next.Catalog = edgedb.CatalogDiff{}
 		return err
 	})
+
 	if u.ChangesCatalog() {
 		f.finder.knownSiblings() // saves them
 	}
@@ -474,6 +493,7 @@ func (f *follower) persist(ctx context.Context, write func() error) error {
 	case f.expendable && disk.Full(err):
 		return err
 	}
+
 	wanted, placed := f.cfg.Replica.State().Wanted(), f.from.placed.Load()
 	f.unwritable = true
 	defer func() { f.unwritable = false }()
@@ -484,6 +504,7 @@ func (f *follower) persist(ctx context.Context, write func() error) error {
 		if f.once {
 			return err
 		}
+
 		// The upstream holds the request during the pause, so that a revocation arrives at once.
 		began, pause, catalog := time.Now(), backoff.Next(), f.cfg.Replica.State().Catalog.Digest()
 		if err := f.refreshCatalog(ctx, pause-backoff.Min); err != nil {
@@ -500,6 +521,7 @@ func (f *follower) persist(ctx context.Context, write func() error) error {
 			return err
 		}
 	}
+
 	if err != nil {
 		return err
 	}

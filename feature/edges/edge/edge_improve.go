@@ -24,6 +24,7 @@ func (f *finder) improve(ctx context.Context, u *uplink) *uplink {
 	if f.edge.cfg.Replica.State().Head.Revision == 0 {
 		pause.Min = firstSurvey / 2
 	}
+
 	for {
 		if better := f.betterSibling(ctx, u); better != nil {
 			return better
@@ -31,6 +32,7 @@ func (f *finder) improve(ctx context.Context, u *uplink) *uplink {
 		if again := f.replaceOutdated(ctx, u); again != nil {
 			return again
 		}
+
 		r := u.currentRoute()
 		rank := rankOf(r)
 		if u.link.PeerIsEdge && rank == rankLeader {
@@ -42,10 +44,14 @@ func (f *finder) improve(ctx context.Context, u *uplink) *uplink {
 			redial.Reset()
 			nextDial, wasFresh = time.Now().Add(jitter(redial.Next())), r.Fresh
 		}
+
 		if time.Now().After(nextDial) {
 			others := slices.DeleteFunc(f.candidates(), func(a string) bool {
+				if a == u.address {
+					return true
+				}
 				// While the home site has a leader, dialing a learner would only load the links of both sites.
-				return a == u.address || (!f.isListed(a) && (substitute || (r.Fresh && !f.mayVote(a))))
+				return !f.isListed(a) && (substitute || (r.Fresh && !f.mayVote(a)))
 			})
 			better, _ := f.dialMembers(ctx, others)
 			if better != nil && rankOfWelcome(&better.welcome) >= min(rank+1, rankGood) {
@@ -58,6 +64,7 @@ func (f *finder) improve(ctx context.Context, u *uplink) *uplink {
 			}
 			nextDial = time.Now().Add(jitter(wait))
 		}
+
 		if !retry.Sleep(ctx, pause.Next()) {
 			return nil
 		}

@@ -70,6 +70,7 @@ func (e *Edge) reportPause(ctx context.Context, u *uplink) error {
 		} else {
 			sent = r.Health
 		}
+
 		digest, err := u.link.Call(ctx, protocol.MethodReport, bytesutil.MustJSON(r), 0)
 		if err == nil && !bytes.Equal(digest, binary.BigEndian.AppendUint64(nil, e.cfg.Replica.State().Catalog.Digest())) {
 			err = f.refreshCatalog(ctx, 0)
@@ -77,6 +78,7 @@ func (e *Edge) reportPause(ctx context.Context, u *uplink) error {
 		if err != nil && !errors.Is(err, errRestart) {
 			return err
 		}
+
 		if u.link.PeerIsEdge || len(digest) == 0 { // see serveReport
 			w, err := protocol.FromJSON[protocol.Welcome](u.link.Call(ctx, protocol.MethodGreet, e.greeting(), 0))
 			if err != nil || !w.Route.Home {
@@ -84,6 +86,7 @@ func (e *Edge) reportPause(ctx context.Context, u *uplink) error {
 			}
 			u.route.Store(&w.Route)
 		}
+
 		if !retry.Sleep(ctx, period) {
 			return nil
 		}

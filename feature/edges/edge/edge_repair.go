@@ -64,5 +64,6 @@ func (s *syncer) atBase(sel command.Versions) command.Versions {
 // the replica is corrupt, because until then clients cannot see them, and a broken link discards them. A revision
 // that is partly staged must be completed first, or the synchronization would remove that part from the working copy.
 func (s *syncer) postponesUpdates() bool {
-	return s != nil && s.unfinished.staged.Revision == 0 && s.shared && s.head.Revision >= s.latest && s.cfg.Replica.Corruptions() != nil
+	betweenRevisions := s != nil && s.unfinished.staged.Revision == 0
+	return betweenRevisions && s.shared && s.head.Revision >= s.latest && s.cfg.Replica.Corruptions() != nil
 }

@@ -212,6 +212,7 @@ func (e *Edge) ReplicaStatus() command.ReplicaStatus {
 	if t := e.reader.FreshAsOf(); !t.IsZero() {
 		s.FreshAsOf = t.UTC().Format(time.RFC3339Nano)
 	}
+
 	s.Edge.Fetching = slices.DeleteFunc(state.Catalog.Subset(), state.Served().Covers)
 	for _, fed := range e.server.Fed() {
 		if fed.Upstream == e.cfg.Self.Name {
@@ -221,6 +222,7 @@ func (e *Edge) ReplicaStatus() command.ReplicaStatus {
 	if err := e.cfg.Replica.Corruptions(); err != nil {
 		s.Damaged = []command.Corruption{{Table: "file", Problem: err.Error()}}
 	}
+
 	level := e.status.fill(&s)
 	switch settling := e.status.cutOffFor() < readreplica.DefaultContactLimit; {
 	case s.Disk == command.DiskStalled:

@@ -120,7 +120,8 @@ func (f *follower) receiveParts(ctx context.Context, b []byte, took time.Duratio
 		if page == nil && offset > 0 {
 			page, kept.page, kept.pageAt = slices.Clip(kept.page), nil, protocol.ResumePoint{}
 		}
-		if part.Failed() || offset != uint64(len(page)) || (remaining > 0 && len(part.Left) == 0) || len(page) > protocol.MaxParted {
+		noProgress := remaining > 0 && len(part.Left) == 0
+		if part.Failed() || offset != uint64(len(page)) || noProgress || len(page) > protocol.MaxParted {
 			return nil, 0, fmt.Errorf("%s sent an invalid part of a page of keys", f.from.link.Peer.Name)
 		}
 		page = append(page, part.Left...)

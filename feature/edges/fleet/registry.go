@@ -87,6 +87,7 @@ func (er *Registry) register(ctx context.Context, feeder command.Hello, r comman
 		return err
 	}
 	defer unlock()
+
 	rules, err := er.host.Authorizer.LeaderRules()
 	if err != nil {
 		return err
@@ -94,6 +95,7 @@ func (er *Registry) register(ctx context.Context, feeder command.Hello, r comman
 	if err := er.host.Authorizer.CheckFeeder(rules, feeder, r.Site); err != nil {
 		return err
 	}
+
 	old, err := er.stored(r.Name)
 	if err != nil {
 		return err
@@ -106,11 +108,13 @@ func (er *Registry) register(ctx context.Context, feeder command.Hello, r comman
 	if err := er.admit(ctx, r, old); err != nil || old.SameAs(r) {
 		return err
 	}
+
 	r.Barred, r.Replaced = old.Barred, replacedBy(old, r.ID)
 	limits, err := er.limitNewSite(rules, r.Site)
 	if err != nil {
 		return err
 	}
+
 	// The leader writes the record on its own behalf, whichever client or edge ctx names.
 	own, cancel := context.WithTimeout(er.host.Ctx, er.host.Cfg.Wait)
 	defer cancel()

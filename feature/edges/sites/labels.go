@@ -82,6 +82,7 @@ func planLabels(meter *gainMeter, site string, change *command.LabelChange) (pla
 	if err := http.CheckSupport(v, command.LevelFleets, "site labels"); err != nil {
 		return plan, err
 	}
+
 	value, revision, err := v.Setting(command.SettingsOfSiteLabels + site)
 	if err != nil {
 		return plan, err
@@ -90,6 +91,7 @@ func planLabels(meter *gainMeter, site string, change *command.LabelChange) (pla
 	if err != nil {
 		return plan, err
 	}
+
 	plan.Site, plan.revision = site, revision
 	if plan.guard, err = siteRulesGuard(v); err != nil {
 		return plan, err
@@ -100,10 +102,12 @@ func planLabels(meter *gainMeter, site string, change *command.LabelChange) (pla
 	if err := plan.measureTokenLoss(meter, old, change.AllowTokenLoss); err != nil {
 		return plan, err
 	}
+
 	policies, err := command.ReadSitePolicies(v)
 	if err != nil || site == v.Cluster().HomeSite {
 		return plan, err
 	}
+
 	rules, err := readWriteRules(v)
 	if err != nil {
 		return plan, err
@@ -113,6 +117,7 @@ func planLabels(meter *gainMeter, site string, change *command.LabelChange) (pla
 	if len(lifted) > 0 && !change.AllowWider {
 		plan.refusal = cmp.Or(plan.refusal, errWider("Invalid labels", "AllowWider", lifted...))
 	}
+
 	was := policies.Select(site, old)
 	plan.Policy = policies.Select(site, plan.Labels)
 	if plan.Policy == was {
@@ -121,16 +126,19 @@ func planLabels(meter *gainMeter, site string, change *command.LabelChange) (pla
 	if !slices.Equal(was.Subset(site), plan.Policy.Subset(site)) {
 		plan.choice = []command.SettingChange{keptrules.KeyChoice(v, site)}
 	}
+
 	members, err := v.Members()
 	for _, m := range members {
 		if m.Site == site && plan.Policy != nil && len(plan.Policy.Prefixes) > 0 {
 			return plan, errSubsetOfMember("Invalid labels", plan.Policy, &m)
 		}
 	}
+
 	wider, gainErr := meter.measure(site, was, plan.Policy)
 	if wider != nil && !change.AllowWider {
 		plan.refusal = cmp.Or(plan.refusal, errWider("Invalid labels", "AllowWider", *wider))
 	}
+
 	hasEdges, edgesErr := http.SitesWithEdges(v)
 	if err = cmp.Or(err, gainErr, edgesErr); err != nil || !hasEdges[site] {
 		return plan, err

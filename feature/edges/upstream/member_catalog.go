@@ -142,6 +142,7 @@ func (c *catalogs) update(v MemberView, t touched) (subsetsChanged bool, err err
 			return false, err
 		}
 	}
+
 	allSites := t.members // the home site may have changed
 	sites := map[string]bool{}
 	for name := range t.settings {
@@ -174,6 +175,7 @@ func (c *catalogs) update(v MemberView, t touched) (subsetsChanged bool, err err
 			return false, err
 		}
 	}
+
 	if allSites {
 		if c.policies, err = command.ReadSitePolicies(v); err != nil {
 			return false, err
@@ -189,6 +191,7 @@ func (c *catalogs) update(v MemberView, t touched) (subsetsChanged bool, err err
 		}
 		subsetsChanged = subsetsChanged || changed
 	}
+
 	c.tokens.Changes(func(p acl.Placement) {
 		if p.Withdrawn {
 			c.place(p.Site, edgedb.EntryOfSetting+p.Name, nil)
@@ -299,12 +302,14 @@ func (c *catalogs) updateSite(v MemberView, name string) (changed bool, err erro
 			}
 		}
 	}
+
 	const policies = edgedb.EntryOfSetting + command.SettingsOfSitePolicies
 	s.own.Scan(policies, "", func(e edgedb.Entry) bool { c.place(name, e.Name, nil); return true })
 	policy := c.policyOf(name)
 	if policy != nil {
 		c.place(name, policies+policy.Site, &edgedb.Entry{Value: bytesutil.MustJSON(policy), ModifyRevision: 1})
 	}
+
 	old := s.subset
 	if s.subset, err = command.WithKeptSubset(v, name, policy.Subset(name)); err != nil {
 		return false, err
@@ -315,6 +320,7 @@ func (c *catalogs) updateSite(v MemberView, name string) (changed bool, err erro
 	if err := c.placeMirrors(v, name, s.subset); err != nil {
 		return false, err
 	}
+
 	chosen, err := keptrules.KeysChosenAt(v, name, c.labels[name], policy)
 	if err != nil {
 		return false, err

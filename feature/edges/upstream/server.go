@@ -118,12 +118,14 @@ func (ss *session) handle(ctx context.Context, method uint8, req []byte) ([]byte
 	if method == protocol.MethodGreet {
 		return protocol.ToJSON(ss.greet(ctx, req))
 	}
+
 	ss.mu.Lock()
 	admitted := ss.admitted
 	ss.mu.Unlock()
 	if !admitted {
 		return nil, fmt.Errorf("%s has not been admitted", ss.peer.Name)
 	}
+
 	switch method {
 	case protocol.MethodBegin:
 		return ss.inTurn(ctx, req, ss.begin)
@@ -188,6 +190,7 @@ func (ss *session) greet(ctx context.Context, req []byte) (w protocol.Welcome, e
 		// The edge gives up when it sees the name, so it must not be registered.
 		return protocol.Welcome{Route: ss.source.Route(), Cluster: command.Cluster{Datacenter: dc}}, nil
 	}
+
 	r := g.EdgeRecord
 	own := r.ID == ss.peer.ID && r.Name == ss.peer.Name
 	ss.mu.Lock()
@@ -199,6 +202,7 @@ func (ss *session) greet(ctx context.Context, req []byte) (w protocol.Welcome, e
 	if err := ss.admitInTurn(ctx, r); err != nil {
 		return w, err
 	}
+
 	if own {
 		ss.level.Store(g.Level)
 		ss.source.NoteLevel(r.ID, g.Level)
@@ -206,10 +210,12 @@ func (ss *session) greet(ctx context.Context, req []byte) (w protocol.Welcome, e
 		ss.host = edgeinfo.EdgeHost{Address: r.Address, Process: g.Process, Level: g.Level}
 		ss.Server.mu.Unlock()
 	}
+
 	w.ProofAge = -1
 	if proof, ok := ss.backend.Proof(); ok {
 		w.ProofAge = proof.Age(node.Now(ss.backend.Clock()))
 	}
+
 	o, err := ss.source.Open(r.Site)
 	if err != nil {
 		return w, err
@@ -222,6 +228,7 @@ func (ss *session) greet(ctx context.Context, req []byte) (w protocol.Welcome, e
 	if own {
 		ss.toldFresh.Store(w.Route.Fresh)
 	}
+
 	copying, interrupted := ss.source.Transfer()
 	w.Level, w.Copying, w.Interrupted = command.Level, !w.HasData && copying, interrupted
 	if o.Partial {
@@ -231,6 +238,7 @@ func (ss *session) greet(ctx context.Context, req []byte) (w protocol.Welcome, e
 		w.Backfilling = v.LacksHistory()
 	}
 	w.Feeds = len(w.Route.Path) > 1 && len(ss.Fed()) > 0
+
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
 	ss.admitted = true

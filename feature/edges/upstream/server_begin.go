@@ -104,6 +104,7 @@ func (ss *session) plan(ctx context.Context, p *protocol.FollowStart, confirmed 
 	if err := ss.catalog.check(p, o); err != nil {
 		return result, err
 	}
+
 	f, ready := &ss.feed, ss.canFeed(o, p)
 	switch {
 	case (!ready || isAheadOf(p, o)) && p.Head.Epoch == o.Head.Epoch && p.Head.CatalogRevision < o.Head.CatalogRevision:
@@ -121,6 +122,7 @@ func (ss *session) plan(ctx context.Context, p *protocol.FollowStart, confirmed 
 			return result, err
 		}
 	}
+
 	keys, earlier, sent := f.subset, f.backlog, f.sent
 	*f = (feed{head: p.Head, subset: o.Subset, held: o.Subset})
 	if ss.interleaves() {
@@ -135,9 +137,11 @@ func (ss *session) plan(ctx context.Context, p *protocol.FollowStart, confirmed 
 			f.acked = Progress{Revision: p.Head.Revision, Catalog: p.Catalog, Generation: o.Generation, subset: o.Subset}
 		}
 	}
+
 	f.sent = command.EndOf(f.head.Revision)
 	result.Resumes = result.Target == nil && f.resume(o, p.Resume)
-	if p.Synced && result.Target == nil && !result.Resumes && f.sent == sent && ss.inGeneration(o) && slices.Equal(o.Subset, keys) {
+	continues := p.Synced && result.Target == nil && !result.Resumes && f.sent == sent
+	if continues && ss.inGeneration(o) && slices.Equal(o.Subset, keys) {
 		f.backlog = earlier // it may have changes that have been compacted since
 	} else {
 		earlier.close()
@@ -145,12 +149,14 @@ func (ss *session) plan(ctx context.Context, p *protocol.FollowStart, confirmed 
 			f.backlog = ss.startBacklog(ctx, o, f.sent)
 		}
 	}
+
 	result.HistoryFrom = max(o.unfilledUpTo(o.Subset), o.Deferred.Until)
 	if o.Partial {
 		result.Subset = o.Subset
 	}
 	u := ss.catalog.begin(p, o)
 	result.Catalog = u.Encode()
+
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
 	ss.generation = o.Generation
@@ -192,6 +198,7 @@ func planFor(p *protocol.FollowStart, o *Offer, confirmed, canFollow bool) (prot
 	// Without lineages, only the time shows that the edge has seen a newer history than this node,
 	// such as the one after a rollback of the home site.
 	doubtful := !comparable && p.Head.Wall > o.Head.Wall
+
 	target := o.Head
 	switch {
 	case (lost || doubtful) && !confirmed:
@@ -214,6 +221,7 @@ func planFor(p *protocol.FollowStart, o *Offer, confirmed, canFollow bool) (prot
 	case comparable && !p.Doubt && canFollow:
 		return protocol.Plan{}, nil
 	}
+
 	// Synchronize at the edge's own revision, at which it should already have most of the data.
 	target = p.Head.WithCatalogOf(o.Head)
 	protocol.Compaction{Oldest: o.Head.Oldest, Buried: o.Head.Buried}.ApplyTo(&target)

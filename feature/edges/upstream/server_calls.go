@@ -125,6 +125,7 @@ func (ss *session) versions(ctx context.Context, b []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var (
 		seen     protocol.Compaction
 		page     []byte
@@ -155,6 +156,7 @@ func (ss *session) versions(ctx context.Context, b []byte) ([]byte, error) {
 		}
 		complete++
 	}
+
 	response := binary.AppendUvarint(seen.Append(nil), complete)
 	if ss.interleaves() {
 		return ss.unsent.appendFirst(response, page, &req), nil

@@ -62,6 +62,7 @@ func (ss *session) fetch(ctx context.Context, b []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	timeout := time.NewTimer(req.Wait)
 	defer timeout.Stop()
 	for due := req.Wait == 0; ; {
@@ -73,6 +74,7 @@ func (ss *session) fetch(ctx context.Context, b []byte) ([]byte, error) {
 		// A relay may pass on a change just before it records the proof that came with it. The sibling's
 		// blocking queries then wait for that proof.
 		due = due || (proved != nil && proven && proof.Monotonic-ss.feed.offered.proof.Monotonic > protocol.SiblingWait)
+
 		u, changed, err := ss.nextUpdate(ctx, req.MaxBytes, ss.nudged.Swap(false) || due)
 		switch {
 		case err != nil:
@@ -90,6 +92,7 @@ func (ss *session) fetch(ctx context.Context, b []byte) ([]byte, error) {
 			}
 			return u.Encode(), nil
 		}
+
 		select {
 		case <-changed:
 		case <-hurry:
@@ -155,11 +158,13 @@ func (ss *session) nextUpdate(ctx context.Context, maxBytes int, due bool) (*pro
 		return nil, nil, err
 	}
 	defer o.View.Close()
+
 	f := &ss.feed
 	synchronizing := f.backlog != nil && ss.inGeneration(o)
 	if (!synchronizing && !ss.isPlaced(o)) || !slices.Equal(o.Subset, f.subset) {
 		return &protocol.Update{Restart: true}, nil, nil
 	}
+
 	if ss.interleaves() && ss.isPlaced(o) && !ss.inOrder.Load() {
 		f.considerShortcut(o, maxBytes)
 	}
@@ -167,6 +172,7 @@ func (ss *session) nextUpdate(ctx context.Context, maxBytes int, due bool) (*pro
 	if f.shortcut.Until > 0 && !ss.interleaves() {
 		return &protocol.Update{Restart: true}, nil, nil // an older edge needs another upstream until this relay has all changes
 	}
+
 	b := batch{held: f.held, maxBytes: maxBytes, omits: f.shortcut.omits}
 	reached, err := f.collect(o, &b)
 	if errors.Is(err, command.ErrCompacted) {
@@ -174,6 +180,7 @@ func (ss *session) nextUpdate(ctx context.Context, maxBytes int, due bool) (*pro
 	} else if err != nil {
 		return nil, nil, err
 	}
+
 	u, head := &protocol.Update{Encoded: b.encoded, Skipped: edgedb.Coalesce(b.skipped, protocol.MaxSpans)}, o.Head
 	if ss.interleaves() {
 		u.Encoded, f.unsent = cutPart(b.encoded, maxBytes)
@@ -190,11 +197,13 @@ func (ss *session) nextUpdate(ctx context.Context, maxBytes int, due bool) (*pro
 	} else if head.Revision >= f.shortcut.Until {
 		u.Deferred, f.shortcut = f.shortcut.Deferred, shortcut{}
 	}
+
 	if !u.More {
 		f.nextSurvey = time.Time{}
 	} else if f.nextSurvey.IsZero() {
 		f.nextSurvey = time.Now().Add(surveyAfter)
 	}
+
 	if u.Catalog, u.Gap = ss.catalog.advance(o, maxBytes); u.Gap != protocol.GapNone {
 		u.More, u.Head = true, &head // the catalog may change further while the edge closes the gap
 	}
@@ -202,11 +211,14 @@ func (ss *session) nextUpdate(ctx context.Context, maxBytes int, due bool) (*pro
 	if !bytes.Equal(route, f.route) {
 		u.Route = route
 	}
-	if !due && !u.More && len(u.Encoded) == 0 && len(u.Skipped) == 0 && u.Deferred.Until == 0 &&
-		!u.ChangesCatalog() && u.Route == nil && !ss.isWanted(f.head.Revision, head.Revision) {
+
+	hasChanges := u.More || len(u.Encoded) > 0 || len(u.Skipped) > 0 || u.Deferred.Until != 0
+	hasNews := hasChanges || u.ChangesCatalog() || u.Route != nil
+	if !due && !hasNews && !ss.isWanted(f.head.Revision, head.Revision) {
 		f.sent = reached
 		return nil, o.Changed, nil
 	}
+
 	if head != f.head {
 		u.Head = &head
 	}

@@ -89,6 +89,7 @@ func (s *Server) sighting(links []tracked) edgeinfo.EdgeSighting {
 		Level:       t.host.Level,
 	}
 	r.Older = t.host.Process == "" // older edges neither send it nor pass it on
+
 	var level bool
 	r.Applied, level = s.source.Applied(t.site, t.progress)
 	if !t.progress.proof.IsZero() {
@@ -102,6 +103,7 @@ func (s *Server) sighting(links []tracked) edgeinfo.EdgeSighting {
 	case level || (r.Staleness >= 0 && r.Staleness < protocol.SilentAfter.Seconds()):
 		r.State = command.EdgeLevel
 	}
+
 	sighting := edgeinfo.EdgeSighting{EdgeReport: r}
 	for _, l := range links {
 		if !l.isOpen() {

@@ -127,10 +127,13 @@ func (ss *session) own(r *protocol.Report) protocol.FedEdge {
 func (s *Server) regroupLocked(ss *session, r *protocol.Report, catalog *edgedb.Catalog) {
 	before := ss.reported
 	s.releaseLocked(ss)
+	isOfSite := func(e protocol.FedEdge) bool {
+		known := s.edges[e.ID]
+		return protocol.RecordIn(catalog, e.Name).ID == e.ID || (known != nil && known[0].site == ss.peer.Site)
+	}
 	for i, e := range slices.Concat([]protocol.FedEdge{ss.own(r)}, r.Fed[:min(len(r.Fed), maxFed)]) {
 		// A relay can speak only for the other edges of its own site.
-		known := s.edges[e.ID]
-		if i > 0 && (e.ID == ss.peer.ID || (protocol.RecordIn(catalog, e.Name).ID != e.ID && (known == nil || known[0].site != ss.peer.Site))) {
+		if i > 0 && (e.ID == ss.peer.ID || !isOfSite(e)) {
 			continue
 		}
 		var t *tracked

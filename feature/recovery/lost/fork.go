@@ -40,6 +40,7 @@ func (f *journalSource) findForks(ctx context.Context, c *client.Client, r *jour
 	if err != nil {
 		return nil, err
 	}
+
 	// This fails with an error other than ErrCompacted if the journal belongs to another cluster.
 	if _, err := c.JournalChanges(ctx, newest.Moment); err != nil && !errors.Is(err, command.ErrCompacted) {
 		// The command fails either way, so this read only improves the message.
@@ -48,6 +49,7 @@ func (f *journalSource) findForks(ctx context.Context, c *client.Client, r *jour
 		}
 		return nil, err
 	}
+
 	if forks, err = promotionForks(ctx, c, coverage); err != nil {
 		return nil, err
 	}
@@ -69,11 +71,13 @@ func (f *journalSource) findForks(ctx context.Context, c *client.Client, r *jour
 			forks = []fork{lost[selected-lost[0].span]}
 		}
 	}
+
 	if err := checkLostRestore(coverage, lost, forks[0]); err != nil && f.opt.After == 0 {
 		return nil, err
 	} else if err != nil {
 		fmt.Fprintln(f.opt.Notes, "warning: the lost writes continue in a later timeline, which is not recovered; holdfast backup journal verify lists it")
 	}
+
 	if f.opt.After > 0 {
 		found := forks[0].kept
 		forks[0].kept, forks[0].found = f.opt.After, found
@@ -81,6 +85,7 @@ func (f *journalSource) findForks(ctx context.Context, c *client.Client, r *jour
 			fmt.Fprintf(f.opt.Notes, "warning: the cluster has this timeline up to revision %d, not %d\n", found, f.opt.After)
 		}
 	}
+
 	for i := range forks {
 		if err := forks[i].locate(ctx, r, coverage); err != nil {
 			return nil, err

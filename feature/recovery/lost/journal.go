@@ -110,9 +110,11 @@ func (f *journalSource) readLost(ctx context.Context, r *journal.Reader, fork fo
 		keptLongest            time.Duration
 		keptRequired, required []command.JournalRequirement
 	)
+
 	err = r.RetryWithoutCorruptFiles(func() error {
 		kept, latest = backup.SettingValues{}, backup.SettingValues{}
 		locks, keptRequired, required = journal.NewLocks(), nil, nil
+
 		collect := snapfile.MarkEphemeral(func(c *command.Change) error {
 			latest.Apply(c)
 			key := c.Record.Key
@@ -145,6 +147,7 @@ func (f *journalSource) readLost(ctx context.Context, r *journal.Reader, fork fo
 					fork:      min(fork.kept, fork.Revision),
 					Last:      command.Record{Value: bytes.Clone(c.Record.Value), Flags: c.Record.Flags, TTL: c.Record.TTL},
 				}
+
 				if earlier := lost[k.Key]; earlier != nil && earlier.fork == k.fork {
 					k.shared, k.proven = earlier.shared, earlier.proven
 				}
@@ -156,6 +159,7 @@ func (f *journalSource) readLost(ctx context.Context, r *journal.Reader, fork fo
 			}
 			return nil
 		})
+
 		_, err := r.ReplayLocks(ctx, fork.Point, fork.Span.Last.Revision, locks, func(c *command.Change) error {
 			if c.At.Revision <= fork.Revision {
 				keptLongest = locks.Longest
@@ -165,6 +169,7 @@ func (f *journalSource) readLost(ctx context.Context, r *journal.Reader, fork fo
 		if err != nil {
 			return err
 		}
+
 		_, err = r.Replay(ctx, fork.Point, fork.Revision, &f.opt.Prefix, func(c *command.Change) error {
 			if k := lost[c.Record.Key]; k != nil && !k.proven {
 				k.shared = c.At.Revision
@@ -184,6 +189,7 @@ func (f *journalSource) readLost(ctx context.Context, r *journal.Reader, fork fo
 	if err != nil {
 		return nil, err
 	}
+
 	sourceLocks := snapfile.SourceLocks{Elsewhere: r.MetElsewhere(required)}
 	f.elsewhere, f.end = sourceLocks.Under(f.opt.Prefix).Elsewhere, fork.Span.Last.Revision
 	f.locks.Cause += fmt.Sprintf("%d-%.16s ", fork.Revision, fork.Span.Last.Lineage)

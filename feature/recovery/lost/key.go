@@ -86,12 +86,14 @@ func (k *Key) Compare(ctx context.Context, c *client.Client, force bool) error {
 	if k.Ephemeral {
 		k.Action = "delete"
 	}
+
 	now, _, err := c.Get(ctx, k.Key, client.Consistent())
 	exists := err == nil
 	if !exists && !errors.Is(err, command.ErrKeyNotFound) {
 		return err
 	}
 	k.Current = now.ModifyRevision
+
 	equal := k.Action == "put" && exists && keyplan.Same(&now, &k.Last)
 	switch {
 	case k.Expired && now.TTL > 0 && (k.Last.TTL == 0 || k.Last.TTL == now.TTL):
@@ -111,6 +113,7 @@ func (k *Key) Compare(ctx context.Context, c *client.Client, force bool) error {
 			return err
 		}
 	}
+
 	if !force && (!exists || now.TTL > 0 || !k.isShared(k.Current)) {
 		if err := k.checkHistory(ctx, c); err != nil {
 			return err
@@ -174,7 +177,9 @@ func (k *Key) compareLocked(ctx context.Context, c *client.Client, holder string
 		return err
 	}
 	releaseLost := k.isShared(k.Current) && k.Last.Session != holder
-	if (s.Behavior == command.BehaviorDelete && k.Ephemeral) || (s.Behavior == command.BehaviorRelease && equal && !releaseLost) {
+	endDeletes := s.Behavior == command.BehaviorDelete && k.Ephemeral
+	endReleases := s.Behavior == command.BehaviorRelease && equal && !releaseLost
+	if endDeletes || endReleases {
 		k.Action = "none"
 	} else {
 		k.Conflict = command.ConflictLocked
@@ -201,6 +206,7 @@ func (k *Key) checkHistory(ctx context.Context, c *client.Client) error {
 	if err != nil && !errors.Is(err, command.ErrKeyNotFound) {
 		return err
 	}
+
 	k.unverified = !meta.ReportsTouched
 	if meta.Touched > k.fork && !slices.ContainsFunc(changes, func(ch client.Change) bool { return ch.Index >= meta.Touched && !ch.Expired() }) {
 		k.Recovered, k.Conflict = slices.ContainsFunc(changes, k.isRecoveredBy), "renewed or written again since"
@@ -209,12 +215,14 @@ func (k *Key) checkHistory(ctx context.Context, c *client.Client) error {
 		}
 		return nil
 	}
+
 	if k.Current != 0 && k.isShared(k.Current) {
 		return nil
 	}
 	if len(changes) > 0 && k.supersedes(changes[0]) {
 		return nil
 	}
+
 	for i := 1; i < min(len(changes), 3) && changes[i-1].Index > k.fork && isExpiryOrRelease(ctx, c, changes[i-1], changes[i].Record); i++ {
 		if k.isShared(changes[i].Index) || k.supersedes(changes[i]) {
 			return nil
@@ -224,6 +232,7 @@ func (k *Key) checkHistory(ctx context.Context, c *client.Client) error {
 			return nil
 		}
 	}
+
 	k.Recovered = slices.ContainsFunc(changes, k.isRecoveredBy)
 	switch {
 	case k.Current != k.shared:

@@ -36,7 +36,11 @@ func (p *Plan) Dismiss(ctx context.Context) error {
 func (p *Plan) isRecovered(w *source) bool {
 	return !w.partial && !slices.ContainsFunc(w.keys, func(name string) bool {
 		k := p.byKey[name]
-		return k != nil && (k.Conflict != "" || (!k.written && (k.Action != "none" || k.untouched)))
+		if k == nil {
+			return false
+		}
+		pending := !k.written && (k.Action != "none" || k.untouched)
+		return k.Conflict != "" || pending
 	})
 }
 

@@ -92,6 +92,7 @@ func readConsulState(r *bufio.Reader, add func(remotecopy.Item) error, left left
 	if err := d.Decode(&struct{ LastIndex uint64 }{}); err != nil {
 		return err
 	}
+
 	sessions := map[string]consulSession{} // Consul writes them before the keys
 	for {
 		kind, err := r.ReadByte()

@@ -85,7 +85,9 @@ func (n Names) escape(key string) (escaped string, odd bool) {
 	full := n.Under + key
 	for i := len(n.Under); i < len(full); {
 		r, size := utf8.DecodeRuneInString(full[i:])
-		invalid := (r == utf8.RuneError && size == 1) || unicode.IsControl(r) || (r == '/' && i == 0) || (r == '.' && inDotSegment(full, i))
+		unprintable := (r == utf8.RuneError && size == 1) || unicode.IsControl(r)
+		breaksPath := (r == '/' && i == 0) || (r == '.' && inDotSegment(full, i))
+		invalid := unprintable || breaksPath
 		odd = odd || invalid
 		if invalid || r == '%' {
 			for _, c := range []byte(full[i : i+size]) {

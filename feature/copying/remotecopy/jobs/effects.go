@@ -85,8 +85,9 @@ func findEffects(ctx context.Context, p *command.Plan, find func(context.Context
 func (r *record) movesOutOf(mirror *record) bool {
 	from := r.Stores[0]
 	stays := slices.ContainsFunc(r.Stores[1:], func(to remotecopy.Identity) bool { return to.Cluster == from.Cluster })
-	if stays || mirror.Spec.Kind != command.JobMirror || mirror.outcome.State == command.JobDone ||
-		len(mirror.Stores) == 0 || mirror.Stores[0].Cluster != from.Cluster {
+	running := mirror.Spec.Kind == command.JobMirror && mirror.outcome.State != command.JobDone
+	sameSource := len(mirror.Stores) > 0 && mirror.Stores[0].Cluster == from.Cluster
+	if stays || !running || !sameSource {
 		return false
 	}
 	mirrored := command.Scope{Prefix: mirror.Stores[0].Prefix, Except: mirror.Spec.Except}

@@ -66,12 +66,14 @@ func (m *Manager) Create(ctx context.Context, by command.Author, spec command.Jo
 	if err := Complete(&spec); err != nil {
 		return command.Job{}, err
 	}
+
 	r := &record{Spec: spec, Created: time.Now().UTC(), Author: by}
 	var credentials []command.Credentials
 	for _, e := range endpoints(&r.Spec) {
 		credentials, e.Credentials = append(credentials, e.Credentials), command.Credentials{}
 	}
 	r.Spec.Owner.Credentials = command.Credentials{}
+
 	if err := m.prepareNew(ctx, r); err != nil {
 		return command.Job{}, err
 	}
@@ -81,6 +83,7 @@ func (m *Manager) Create(ctx context.Context, by command.Author, spec command.Jo
 	if err := m.keys.seal(r, credentials); err != nil {
 		return command.Job{}, err
 	}
+
 	t, err := m.open(ctx, r, &remotecopy.Counter{})
 	if err != nil {
 		return command.Job{}, err
@@ -94,6 +97,7 @@ func (m *Manager) Create(ctx context.Context, by command.Author, spec command.Jo
 	if err := m.checkConflicts(ctx, r); err != nil {
 		return command.Job{}, err
 	}
+
 	if spec.Kind == command.JobMirror {
 		err = m.createMirror(ctx, r, t)
 	} else {
@@ -102,6 +106,7 @@ func (m *Manager) Create(ctx context.Context, by command.Author, spec command.Jo
 	if err == nil {
 		m.logJob("job created", r, remotecopy.AuthorFields(by)...)
 	}
+
 	job := r.job(nil)
 	job.Unvalidated = spec.Kind == command.JobMirror && len(to) > 0 && to[0].Schemas
 	job.ACLModes = remotecopy.ACLModes(from, to...)

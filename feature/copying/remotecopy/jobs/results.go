@@ -121,14 +121,17 @@ func (m *Manager) Results(ctx context.Context, by command.Author, id, after stri
 			}
 		}
 	}
+
 	if job.Run == "" {
 		return bytesutil.MustJSON(command.JobResults{Results: []command.KeyResult{}, Next: after}), nil
 	}
+
 	q := peerRequest{Run: job.Run}
 	if digits, ok := strings.CutPrefix(after, job.Run+"."); ok {
 		offset, _ := strconv.ParseUint(digits, 10, 63)
 		q.Offset = int64(offset)
 	}
+
 	members, err := m.members(ctx)
 	if err != nil {
 		return nil, err
@@ -137,6 +140,7 @@ func (m *Manager) Results(ctx context.Context, by command.Author, id, after stri
 	if i < 0 {
 		return nil, errResultsGone
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, resultsTimeout)
 	defer cancel()
 	switch page, err := m.Node.AskMember(ctx, members[i].ID, peerproto.MethodJobs, bytesutil.MustJSON(q)); {
