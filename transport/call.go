@@ -374,10 +374,12 @@ func (t *Transport) Ask(ctx context.Context, to string, method uint8, req []byte
 	if l == nil {
 		return t.Call(ctx, to, method, req)
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	first, cancelFirst := context.WithCancel(ctx)
 	defer cancelFirst()
+
 	type outcome struct {
 		response []byte
 		err      error
@@ -399,6 +401,7 @@ func (t *Transport) Ask(ctx context.Context, to string, method uint8, req []byte
 		}
 		second <- o
 	})
+
 	response, err := t.Call(first, to, method, req)
 	if err == nil || again.Stop() {
 		return response, err

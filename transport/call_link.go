@@ -151,6 +151,7 @@ func (l *link) writeLoop(onTick func() (unused bool, err error)) error {
 	var heard uint64
 	var resting bool // the last ping was omitted because the connection was unused
 	var crowded int  // number of further writes that expect concurrent callers
+
 	if l.shaper != nil && l.dialed {
 		l.ping() // replaces the handshake's estimate of the round-trip time
 	}
@@ -168,6 +169,7 @@ func (l *link) writeLoop(onTick func() (unused bool, err error)) error {
 			if silent >= int(l.deadAfter()/l.t.cfg.PingInterval) {
 				return errSilent
 			}
+
 			unused, err := onTick()
 			if err != nil {
 				return err
@@ -179,6 +181,7 @@ func (l *link) writeLoop(onTick func() (unused bool, err error)) error {
 				l.ping()
 			}
 		}
+
 		if crowded > 0 {
 			crowded--
 			// Let runnable callers add their frames to this write. With sixteen callers, that saves

@@ -69,18 +69,21 @@ func (l *servedLink) handleFrame(f frame) error {
 	default:
 		return fmt.Errorf("frame of unknown kind %d", f.kind)
 	}
+
 	if len(f.body) < requestHeader-frameHeader {
 		return errors.New("request is truncated")
 	}
 	if err := l.checkCluster(); err != nil {
 		return err
 	}
+
 	j := job{l: l, id: f.id, method: f.method, req: f.body[4:]}
 	if ms := binary.BigEndian.Uint32(f.body); ms > 0 {
 		j.ctx, j.cancel = context.WithTimeout(l.ctx, time.Duration(ms)*time.Millisecond)
 	} else {
 		j.ctx, j.cancel = context.WithCancel(l.ctx)
 	}
+
 	l.mu.Lock()
 	busy := len(l.calls) >= maxServed
 	if !busy {
@@ -92,6 +95,7 @@ func (l *servedLink) handleFrame(f frame) error {
 		l.respond(f.id, frameError, command.EncodeError(fmt.Errorf("more than %d concurrent calls", maxServed)))
 		return nil
 	}
+
 	// Prefer an idle worker, whose stack has already grown.
 	if wake.TrySend(l.t.work, j) {
 		return nil

@@ -86,6 +86,7 @@ func (c Config) withDefaults() (Config, error) {
 	if c.Node == nil {
 		return c, errors.New("transport: Config.Node is required")
 	}
+
 	if c.Log == nil {
 		c.Log = hclog.NewNullLogger()
 	}
@@ -95,6 +96,7 @@ func (c Config) withDefaults() (Config, error) {
 	if c.Dial == nil {
 		c.Dial = netdial.Peer
 	}
+
 	for _, d := range []struct {
 		name  string
 		value *time.Duration
@@ -114,6 +116,7 @@ func (c Config) withDefaults() (Config, error) {
 			*d.value = d.def
 		}
 	}
+
 	if c.CopyRate < 0 || c.WANRate < 0 {
 		return c, errors.New("transport: Config.CopyRate or Config.WANRate is negative")
 	}
@@ -130,7 +133,10 @@ func checkDialable(addr string) error {
 	if err != nil {
 		return fmt.Errorf("advertised address %q: %w; give it as host:port", addr, err)
 	}
-	if ip := net.ParseIP(host); host == "" || (ip != nil && ip.IsUnspecified()) || port == "" || port == "0" {
+	ip := net.ParseIP(host)
+	anyHost := host == "" || (ip != nil && ip.IsUnspecified())
+	anyPort := port == "" || port == "0"
+	if anyHost || anyPort {
 		return fmt.Errorf("other nodes cannot connect to %s; advertise the host:port at which they can reach this node", addr)
 	}
 	return nil

@@ -255,6 +255,7 @@ func (t *Transport) acceptHandshake(c *conn, theirs greeting) (err error) {
 		forkErr = t.checkForks(&mine, &theirs)
 		t.foreign.note(mine.Hello, theirs.Hello, p)
 	}
+
 	switch {
 	case identityErr != nil:
 		err = identityErr
@@ -280,12 +281,14 @@ func (t *Transport) acceptHandshake(c *conn, theirs greeting) (err error) {
 		_, _ = writeGreeting(c, p, mine) // the connection is rejected even if this write fails
 		return err
 	}
+
 	mine.Probe = theirs.Probe
 	if mine.Probe {
 		c.purpose |= purposeProbe
 	}
 	mine.Resumes = c.purpose == purposeRaft
 	mine.Commits = c.purpose == purposeRaft
+
 	// Register the peer before responding. Once the peer has read the response, it may rely on this
 	// node knowing it.
 	t.register(c, theirs.Hello)
@@ -370,12 +373,14 @@ func (t *Transport) dialHandshake(c *conn, want, addr string, newestEpoch bool) 
 	if err != nil {
 		return command.Hello{}, err
 	}
+
 	_, theirs, err := readGreeting(c)
 	if err != nil {
 		return command.Hello{}, err
 	}
 	c.remote, c.canCompress, c.canResume = theirs.Hello, theirs.Packs, theirs.Resumes
 	c.acceptsProbes, c.acceptsCommits = theirs.Probe, theirs.Commits
+
 	name := want
 	if name == "" {
 		name = addr
@@ -387,6 +392,7 @@ func (t *Transport) dialHandshake(c *conn, want, addr string, newestEpoch bool) 
 	if err := t.checkNotCopy(c, mine.Hello); err != nil {
 		return command.Hello{}, &RefusedError{Peer: name, Err: err}
 	}
+
 	forkErr := t.checkForks(&mine, &theirs)
 	own := checkPeer(mine.Hello, theirs.Hello, p)
 	switch {
@@ -414,6 +420,7 @@ func (t *Transport) dialHandshake(c *conn, want, addr string, newestEpoch bool) 
 	if own != nil {
 		return command.Hello{}, &RefusedError{Peer: name, Err: own}
 	}
+
 	if theirs.Records && mine.Records {
 		c.useRecords(sum, theirs.sum, true)
 	}

@@ -130,6 +130,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, args *
 	if beat {
 		t.delayHeartbeat(p)
 	}
+
 	send := func(ctx context.Context) error {
 		if t.cfg.Node.Muted() {
 			return errMuted
@@ -147,6 +148,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, args *
 		}
 		return err
 	}
+
 	for {
 		err := send(t.ctx)
 		if err != nil && !beat {

@@ -32,6 +32,7 @@ func (t *Transport) serveRaft(c *conn) error {
 	var offered, start []byte // of an interrupted request; see raft_resume.go
 	var compressed decompressor
 	certified := IsEncrypted(c.Conn)
+
 	for {
 		var h [raftHeader]byte
 		if _, err := io.ReadFull(r, h[:]); err != nil {
@@ -44,6 +45,7 @@ func (t *Transport) serveRaft(c *conn) error {
 		if n > maxRaftBody {
 			return fmt.Errorf("%w: %d bytes", errMessage, n)
 		}
+
 		switch {
 		case kind == raftAskReceived && n == 0:
 			var err error
@@ -55,6 +57,7 @@ func (t *Transport) serveRaft(c *conn) error {
 			start = offered
 			continue
 		}
+
 		var body []byte
 		if (kind == raftEmptyAppend || kind == raftCommit) && n <= keepScratch {
 			// The buffer can be reused, because Raft retains nothing from a request without
@@ -77,6 +80,7 @@ func (t *Transport) serveRaft(c *conn) error {
 			}
 			kind = raftAppend
 		}
+
 		rpc := raft.RPC{RespChan: response}
 		var data *io.LimitedReader
 		switch kind {
@@ -96,6 +100,7 @@ func (t *Transport) serveRaft(c *conn) error {
 		if err := decodeMessage(body, rpc.Command); err != nil {
 			return err
 		}
+
 		if id := rpc.Command.(raft.WithRPCHeader).GetRPCHeader().ID; certified && string(id) != c.remote.ID {
 			return command.ErrWrongCertificate.With("%s sent a request in the name of %s", c.remote.ID, id)
 		}
@@ -124,6 +129,7 @@ func (t *Transport) serveRaft(c *conn) error {
 		if kind == raftCommit {
 			continue
 		}
+
 		if said, ok := resp.Response.(*raft.AppendEntriesResponse); ok && resp.Error == nil {
 			if err := t.awaitDurable(rpc.Command.(*raft.AppendEntriesRequest), said, c.done); err != nil {
 				return err
@@ -137,6 +143,7 @@ func (t *Transport) serveRaft(c *conn) error {
 				return err
 			}
 		}
+
 		b := append(out[:0], make([]byte, raftHeader)...)
 		k := raftResponse
 		if resp.Error != nil {
@@ -151,6 +158,7 @@ func (t *Transport) serveRaft(c *conn) error {
 		if cap(b) <= keepScratch {
 			out = b
 		}
+
 		if err := c.SetWriteDeadline(time.Now().Add(c.timeout())); err != nil {
 			return err
 		}
@@ -169,6 +177,7 @@ func (t *Transport) dispatch(c *conn, rpc raft.RPC, response <-chan raft.RPCResp
 			return raft.RPCResponse{Error: errPaused}, nil
 		}
 	}
+
 	switch req := rpc.Command.(type) {
 	case *raft.TimeoutNowRequest:
 		if !t.cfg.Node.MayStand() {
@@ -178,8 +187,9 @@ func (t *Transport) dispatch(c *conn, rpc raft.RPC, response <-chan raft.RPCResp
 			return raft.RPCResponse{Error: errMayNotLead}, nil
 		}
 	case *raft.AppendEntriesRequest:
-		if fn := t.heartbeat.Load(); fn != nil && isHeartbeat(req) && req.Term != 0 && req.Addr != nil &&
-			t.cfg.Node.InTerm(req.Term, func() { (*fn)(rpc) }) {
+		fn := t.heartbeat.Load()
+		fastPath := fn != nil && isHeartbeat(req) && req.Term != 0 && req.Addr != nil
+		if fastPath && t.cfg.Node.InTerm(req.Term, func() { (*fn)(rpc) }) {
 			return await(c, response)
 		}
 		if !isHeartbeat(req) {
@@ -188,6 +198,7 @@ func (t *Transport) dispatch(c *conn, rpc raft.RPC, response <-chan raft.RPCResp
 			}
 		}
 	}
+
 	resp, err := t.toRaft(c, rpc, response)
 	switch req := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
@@ -224,8 +235,8 @@ func (t *Transport) toRaft(c *conn, rpc raft.RPC, response <-chan raft.RPCRespon
 // replica contains only committed entries, which all leaders agree on.
 func (t *Transport) heldByState(req *raft.AppendEntriesRequest, resp raft.RPCResponse) bool {
 	said, ok := resp.Response.(*raft.AppendEntriesResponse)
-	return ok && resp.Error == nil && !said.Success && said.NoRetryBackoff && said.Term == req.Term &&
-		t.cfg.Node.HoldsEntry(req.PrevLogEntry, req.PrevLogTerm)
+	rejected := ok && resp.Error == nil && !said.Success
+	return rejected && said.NoRetryBackoff && said.Term == req.Term && t.cfg.Node.HoldsEntry(req.PrevLogEntry, req.PrevLogTerm)
 }
 
 // withoutPrevEntry returns a copy of req that has no previous entry for Raft to check, as if its

@@ -104,6 +104,7 @@ func Listen(cfg Config) (*Transport, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	l, err := cfg.Listener(cfg.Listen)
 	if err != nil {
 		if errors.Is(err, syscall.EADDRINUSE) {
@@ -111,6 +112,7 @@ func Listen(cfg Config) (*Transport, error) {
 		}
 		return nil, fmt.Errorf("cannot listen on peer port %s: %w; choose an address of this host", cfg.Listen, err)
 	}
+
 	advertise := cfg.Advertise
 	if advertise == "" {
 		advertise = l.Addr().String()
@@ -122,6 +124,7 @@ func Listen(cfg Config) (*Transport, error) {
 		}
 		return nil, err
 	}
+
 	self := cfg.Node.Hello()
 	t := &Transport{
 		cfg:           cfg,

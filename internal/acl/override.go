@@ -83,17 +83,20 @@ func (o *Overrides) apply(v command.View, changes TokenChanges, asked bool) (cha
 	if !changes.isAfter(positionOf(v)) {
 		return false
 	}
+
 	own := make([]*command.Setting, len(changes.Settings)) // nil if it cannot be read
 	for i, s := range changes.Settings {
 		if s, err := readSetting(v, s.Name); err == nil {
 			own[i] = &s
 		}
 	}
+
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if changes.Gap && changes.Epoch == positionOf(v).Epoch {
 		o.distrustNewTokens(v, changes.position)
 	}
+
 	for i, s := range changes.Settings {
 		old, overridden := o.settings[s.Name]
 		if overridden {
@@ -101,8 +104,11 @@ func (o *Overrides) apply(v command.View, changes TokenChanges, asked bool) (cha
 		} else if asked && own[i] != nil && o.unverified.hides(v, *own[i]) {
 			own[i] = nil
 		}
-		switch was := own[i]; {
-		case was != nil && !exists(*was) && !overridden && !asked && isFetchedOnUse(s.Name) && !o.keepsUnasked(s):
+
+		was := own[i]
+		absent := was != nil && !exists(*was) && !overridden
+		switch {
+		case absent && !asked && isFetchedOnUse(s.Name) && !o.keepsUnasked(s):
 			if !exists(s) || s.ModifyRevision > s.CreateRevision {
 				o.distrustNewTokens(v, changes.position)
 			}
@@ -113,6 +119,7 @@ func (o *Overrides) apply(v command.View, changes TokenChanges, asked bool) (cha
 			changed = o.put(override{s, changes.position}) || changed
 		}
 	}
+
 	if changed {
 		if asked && (o.fetched == position{} || o.fetched.isAfter(changes.position)) {
 			o.fetched = changes.position

@@ -414,10 +414,12 @@ func RepeatDeletions(v command.View, hashes []string, common uint64) (changes []
 	all, err := Tokens(v)
 	manages := func(t *Token) bool { return slices.Contains(t.Policies, ManagementPolicy) }
 	remains := slices.ContainsFunc(all, func(t *Token) bool {
-		return manages(t) && t.Expires.IsZero() && t.Root == "" && len(t.Sites)+len(t.Addresses) == 0 && !slices.Contains(hashes, t.Secret)
+		unrestricted := t.Expires.IsZero() && t.Root == "" && len(t.Sites)+len(t.Addresses) == 0
+		return manages(t) && unrestricted && !slices.Contains(hashes, t.Secret)
 	})
 	for _, t := range all {
-		if slices.Contains(hashes, t.Secret) && t.Modify <= common && t.Accessor != Anonymous && (remains || !manages(t)) {
+		spared := t.Accessor == Anonymous || (!remains && manages(t))
+		if slices.Contains(hashes, t.Secret) && t.Modify <= common && !spared {
 			changes = append(changes, DeleteToken(t).Changes...)
 		}
 	}

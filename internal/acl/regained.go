@@ -52,11 +52,12 @@ type grant struct {
 
 // appliesBeyond reports whether g may be valid in a place or at a time at which o is not.
 func (g *grant) appliesBeyond(o *grant) bool {
-	return (len(o.Sites) > 0 && (len(g.Sites) == 0 || hasOthers(g.Sites, o.Sites))) ||
-		(len(o.Addresses) > 0 && (len(g.Addresses) == 0 || hasOthers(g.Addresses, o.Addresses))) ||
-		(len(o.Datacenters) > 0 && (len(g.Datacenters) == 0 || hasOthers(g.Datacenters, o.Datacenters))) ||
-		(!o.Expires.IsZero() && (g.Expires.IsZero() || g.Expires.After(o.Expires))) ||
-		hasOthers(g.Certificates, o.Certificates) || g.Root != o.Root
+	moreSites := len(o.Sites) > 0 && (len(g.Sites) == 0 || hasOthers(g.Sites, o.Sites))
+	moreAddresses := len(o.Addresses) > 0 && (len(g.Addresses) == 0 || hasOthers(g.Addresses, o.Addresses))
+	moreDatacenters := len(o.Datacenters) > 0 && (len(g.Datacenters) == 0 || hasOthers(g.Datacenters, o.Datacenters))
+	elsewhere := moreSites || moreAddresses || moreDatacenters
+	longer := !o.Expires.IsZero() && (g.Expires.IsZero() || g.Expires.After(o.Expires))
+	return elsewhere || longer || hasOthers(g.Certificates, o.Certificates) || g.Root != o.Root
 }
 
 // hasOthers reports whether a has an element that b lacks.

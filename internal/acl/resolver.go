@@ -356,10 +356,12 @@ func (r *Resolver) identify(v command.View, hash string) (*Identity, error) {
 	} else if err != nil {
 		return nil, err
 	}
+
 	policies, err := policiesOf(records, t)
 	if err != nil {
 		return nil, err
 	}
+
 	var rules, perSite []Rule
 	for _, id := range policies {
 		p, err := PolicyByID(records, id)
@@ -382,10 +384,12 @@ func (r *Resolver) identify(v command.View, hash string) (*Identity, error) {
 			rules = append(rules, of...)
 		}
 	}
+
 	defaultAccess := Deny
 	if r.Default != nil {
 		defaultAccess = r.Default(v)
 	}
+
 	seen, _ := r.uses.LoadOrStore(t.Accessor, &uses{})
 	id := &Identity{Token: t, ID: command.ParseUUID(t.Accessor), uses: seen.(*uses)}
 	if !t.PerSite && len(perSite) == 0 {

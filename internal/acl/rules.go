@@ -241,12 +241,14 @@ func (p *policyParser) list(names []string, list *ast.ObjectList) error {
 			}
 			all = append(all, name)
 		}
+
 		if _, literal := item.Val.(*ast.LiteralType); !literal || slices.Contains(consulOnlyResources, all[0]) {
 			if err := p.item(all, item.Val); err != nil {
 				return err
 			}
 			continue
 		}
+
 		rule, err := p.attribute(all, item.Val)
 		if err != nil {
 			return err
@@ -258,6 +260,7 @@ func (p *policyParser) list(names []string, list *ast.ObjectList) error {
 		} else if (earlier == nil) != (rule == nil) || (rule != nil && earlier.Access != rule.Access) {
 			p.reject(errorAt(item.Val.Pos(), "%s is set twice with different values; keep one of them", all[len(all)-1]))
 		}
+
 		// If an attribute is set twice, the last value wins, as in HCL. The exception is an earlier
 		// deny: it has always been enforced in stored policies, so a later value does not override
 		// it.
@@ -265,6 +268,7 @@ func (p *policyParser) list(names []string, list *ast.ObjectList) error {
 			assigned[attribute] = rule
 		}
 	}
+
 	for _, attribute := range attributes {
 		if rule := assigned[attribute]; rule != nil {
 			p.add(*rule)

@@ -73,6 +73,7 @@ func (r *Resolver) ReportUses(v Records) (c *command.SettingsChange, done func()
 		if now < u.ignoreUntil.Load() {
 			return true
 		}
+
 		t, failed := TokenByAccessor(v, accessor.(string))
 		if errors.Is(failed, ErrNotFound) {
 			r.uses.Delete(accessor)
@@ -83,6 +84,7 @@ func (r *Resolver) ReportUses(v Records) (c *command.SettingsChange, done func()
 			u.ignoreUntil.Store(min(t.Expires.Unix(), now+int64(usePrecision/time.Second)))
 			return true
 		}
+
 		// A full report does not end the loop, so that all deleted tokens are dropped.
 		if failed != nil || len(reported) == maxUsesPerChange {
 			return true
@@ -93,6 +95,7 @@ func (r *Resolver) ReportUses(v Records) (c *command.SettingsChange, done func()
 		if !due {
 			return true
 		}
+
 		var known Use
 		if known, err = UseOf(v, accessor.(string)); err != nil {
 			return false
@@ -100,6 +103,7 @@ func (r *Resolver) ReportUses(v Records) (c *command.SettingsChange, done func()
 		if last.At.Sub(known.At) < usePrecision {
 			return true
 		}
+
 		b, _ := json.Marshal(last) // cannot fail
 		if c == nil {
 			c = &command.SettingsChange{}
@@ -108,6 +112,7 @@ func (r *Resolver) ReportUses(v Records) (c *command.SettingsChange, done func()
 		reported[u] = last
 		return true
 	})
+
 	return c, func() {
 		for u, use := range reported {
 			u.mu.Lock()

@@ -60,7 +60,8 @@ func (o *Outbox) Report(h command.NodeHealth, now time.Time) *command.NodeHealth
 	o.tracker.Stamp(h.Conditions, now)
 	h.Conditions = slices.DeleteFunc(h.Conditions, func(c command.Condition) bool {
 		_, ok := reportable[c.Code]
-		return !ok || ((NotReady.Is(c) || Degraded.Is(c) || ReplicaStale.Is(c)) && now.Sub(c.Since).Abs() < settleTime)
+		mustSettle := NotReady.Is(c) || Degraded.Is(c) || ReplicaStale.Is(c)
+		return !ok || (mustSettle && now.Sub(c.Since).Abs() < settleTime)
 	})
 	report := Compact(&h)
 	for i, c := range h.Conditions {

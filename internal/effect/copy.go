@@ -19,6 +19,7 @@ func (r *Renaming) Copy(v command.View, req command.CopyRequest) (p command.Plan
 	if err != nil {
 		return p, err
 	}
+
 	renamed := r.tally(&p)
 	var value []byte
 	add := func(rec command.Record) bool {
@@ -34,10 +35,13 @@ func (r *Renaming) Copy(v command.View, req command.CopyRequest) (p command.Plan
 		if mayEnd {
 			Perpetuate(&p, key)
 		}
+
 		name := key[len(req.From):]
-		if r.Move && req.From != "" && !strings.HasSuffix(req.From, "/") && name != "" && name[0] != '/' {
+		outsideFolder := req.From != "" && !strings.HasSuffix(req.From, "/") && name != "" && name[0] != '/'
+		if r.Move && outsideFolder {
 			p.Note(command.EffectMassDelete, fmt.Sprintf("the prefix %q also matches keys outside %q, which are moved", req.From, req.From+"/"), key)
 		}
+
 		var old command.Record
 		if movedAway := r.Move && req.Recurse && strings.HasPrefix(req.To+name, req.From); req.Overwrite && !movedAway {
 			value = append(value[:0], rec.Value...) // The next read invalidates it.
@@ -54,6 +58,7 @@ func (r *Renaming) Copy(v command.View, req command.CopyRequest) (p command.Plan
 		}
 		return err == nil
 	}
+
 	v.BorrowValues()
 	var readErr error
 	if req.Recurse {

@@ -119,6 +119,7 @@ func (c Caller) Bulk(v command.View, change command.BulkChange, renaming *Renami
 		b.foreign = s.Cluster != "" && !b.local
 		b.rerooted = b.renamed && c.rootOf(s) != c.root()
 	}
+
 	v.BorrowValues()
 	hasKeys := false
 	if v.ScanKeys(change.Prefix, "", func(string, uint64) bool { hasKeys = true; return false }) == nil && !hasKeys {
@@ -127,6 +128,7 @@ func (c Caller) Bulk(v command.View, change command.BulkChange, renaming *Renami
 	if err := b.prune(change.Prefix, change.Pruned); err != nil {
 		return p, err
 	}
+
 	renamed := renaming.tally(&p)
 	for _, k := range change.Keys {
 		if !c.may(acl.Read, c.root()+k.Key) {
@@ -139,6 +141,7 @@ func (c Caller) Bulk(v command.View, change command.BulkChange, renaming *Renami
 		if err != nil {
 			return p, err
 		}
+
 		if k.Delete {
 			continue
 		}
@@ -154,6 +157,7 @@ func (c Caller) Bulk(v command.View, change command.BulkChange, renaming *Renami
 			}
 		}
 	}
+
 	renamed.finish()
 	return p, nil
 }

@@ -209,6 +209,7 @@ func (t *tally) compare(key, copied string, entitled bool, target target) (findi
 			t.subjects[f.summary][subject] = true
 		}
 	}
+
 	note(!t.isPublic(key) && t.isPublic(copied), published, "")
 	if i := slices.IndexFunc(t.denied, func(d acl.DeniedReader) bool { return d.Gains(key, copied) }); i >= 0 {
 		reader := "another client"
@@ -217,6 +218,7 @@ func (t *tally) compare(key, copied string, entitled bool, target target) (findi
 		}
 		note(entitled, undenied, reader)
 	}
+
 	for site, held := range t.sites {
 		if t.isAnonymous() {
 			site = someSites
@@ -228,6 +230,7 @@ func (t *tally) compare(key, copied string, entitled bool, target target) (findi
 		note(after && !before && target == created, reachesSites, site)
 		note(t.Move && before && !after, leavesSites, site)
 	}
+
 	if !entitled {
 		return findings
 	}
@@ -237,6 +240,7 @@ func (t *tally) compare(key, copied string, entitled bool, target target) (findi
 		note(t.Move && j.Sends(key) && !j.Sends(copied), leavesMirror, "")
 	}
 	note(t.Move && t.journaled.Covers(key) && !t.journaled.Covers(copied), unjournaled, "")
+
 	if t.EdgeSite != "" && (t.Token != nil || !t.staysInPrefix(key, copied)) {
 		t.plan.Unchecked = "an edge does not know the rules for other tokens and sites"
 	}

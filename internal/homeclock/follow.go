@@ -39,7 +39,8 @@ func (c *Clock) Follow(ctx context.Context, home Home, log hclog.Logger) {
 		if !s.claimed.IsZero() { // the leader has to repeat or replace the claim before it lapses
 			due = min(due, s.steady+wrongPeriod)
 		}
-		if (s.steady >= due || (!failed && (!s.checked(host) || !s.claimed.IsZero()))) && home.KnowsLeader() {
+		unconfirmed := !s.checked(host) || !s.claimed.IsZero()
+		if (s.steady >= due || (!failed && unconfirmed)) && home.KnowsLeader() {
 			failed = !c.compare(ctx, home)
 			switch s, _ = c.read(); {
 			case failed:

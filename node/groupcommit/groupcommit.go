@@ -156,7 +156,8 @@ func (g *Group) Submit(ctx context.Context, w Write) (command.Result, error) {
 
 // admit returns an error if w must be rejected. The caller holds g.mu.
 func (g *Group) admit(w Write) error {
-	if g.term == 0 || g.locked || (w.Term != 0 && w.Term != g.term) || g.revoked.has(w.ID) {
+	wrongTerm := g.term == 0 || (w.Term != 0 && w.Term != g.term)
+	if wrongTerm || g.locked || g.revoked.has(w.ID) {
 		return command.ErrNotLeader
 	}
 	if g.cfg.Admit == nil {

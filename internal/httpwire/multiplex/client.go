@@ -242,6 +242,7 @@ func (c *Conn) do(ctx context.Context, r *Request, monitor Monitor) (a Answer, s
 	if ctx.Err() != nil {
 		return Answer{}, false, context.Cause(ctx)
 	}
+
 	head := r.headSize()
 	c.mu.Lock()
 	id, answered, idle := c.sent+1, c.answered, c.sent == c.answered
@@ -255,28 +256,35 @@ func (c *Conn) do(ctx context.Context, r *Request, monitor Monitor) (a Answer, s
 		c.leaving.Store(true)
 		c.closeIfLeft()
 	}
+
 	var taken, first bool
-	if c.Usable() && !silent && len(c.long) == 0 && head <= maxHead && len(r.Body) <= MaxBody {
+	fits := head <= maxHead && len(r.Body) <= MaxBody
+	if c.Usable() && !silent && len(c.long) == 0 && fits {
 		taken, first = c.out.offer(id, kindRequest, r.append)
 	}
 	if !taken {
 		c.mu.Unlock()
 		return Answer{}, false, ErrElsewhere
 	}
+
 	one := c.newCall()
 	one.answer = r.Room[:0]
 	c.sent, c.calls[id] = id, one
 	c.mu.Unlock()
+
 	// The caller writes on its own goroutine only if the write cannot block.
-	if first && (!idle || !r.alone || head+len(r.Body) > maxDirect || c.out.write()) {
+	mayBlock := !idle || !r.alone || head+len(r.Body) > maxDirect
+	if first && (mayBlock || c.out.write()) {
 		go c.out.flush()
 	}
+
 	if cause := c.await(ctx, one, monitor); cause != nil {
 		if c.abandon(id, answered) {
 			return Answer{}, true, cause
 		}
 		<-one.done // the response is just being delivered
 	}
+
 	a, err = one.decode()
 	*one = call{done: one.done, slow: one.slow}
 	c.mu.Lock()

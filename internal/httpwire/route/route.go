@@ -72,6 +72,13 @@ func scheme(address string) string {
 // URL's scheme is always http, because net/http would verify the certificate against that synthetic name.
 const withTLS, socketHost = ".tls", ".unix"
 
+// isBaseURL reports whether u is an HTTP or HTTPS URL with a host, and without a path, query or user.
+func isBaseURL(u *url.URL) bool {
+	isHTTP := u.Scheme == "http" || u.Scheme == "https"
+	onlyHost := strings.Trim(u.Path, "/") == "" && u.RawQuery == "" && u.User == nil
+	return isHTTP && u.Hostname() != "" && onlyHost
+}
+
 // URL returns the base URL for an address that the user wrote.
 func (g Given) URL(address string) (url.URL, error) {
 	full := g.Complete(address)
@@ -82,8 +89,7 @@ func (g Given) URL(address string) (url.URL, error) {
 		return url.URL{Scheme: "http", Host: hex.EncodeToString([]byte(path)) + withTLS + socketHost}, nil
 	}
 	u, err := url.Parse(full)
-	if err != nil || u.Hostname() == "" || (u.Scheme != "http" && u.Scheme != "https") ||
-		strings.Trim(u.Path, "/") != "" || u.RawQuery != "" || u.User != nil {
+	if err != nil || !isBaseURL(u) {
 		return url.URL{}, fmt.Errorf("%q is not a server address: it must be host:port, http(s)://host:port or unix:///path", address)
 	}
 	if port := u.Port(); port != "" {

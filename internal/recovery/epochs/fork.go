@@ -72,7 +72,8 @@ func (f *Fork) Has(index, term uint64) bool {
 // SameFork reports whether a and b record the same promotion. If two forks of one epoch differ, two
 // sites were promoted independently.
 func SameFork(a, b Fork) bool {
-	return a.Epoch == b.Epoch && a.Site == b.Site && a.Begins == b.Begins && a.Lineage == b.Lineage && a.At.Equal(b.At)
+	sameStart := a.Begins == b.Begins && a.Lineage == b.Lineage
+	return a.Epoch == b.Epoch && a.Site == b.Site && sameStart && a.At.Equal(b.At)
 }
 
 // ForkAfter returns the fork at which a node that is still in the given epoch diverged from the rest

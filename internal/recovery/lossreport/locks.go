@@ -48,6 +48,7 @@ func witnessOf(v command.View, common uint64) (command.Witness, error) {
 		stamp, wall := stamped.Stamp()
 		now, w.Wall = stamp, wall.UnixNano()
 	}
+
 	var locks []command.WitnessedLock
 	add := func(key, session string) bool {
 		locks = append(locks, command.WitnessedLock{Key: []byte(key), Session: command.Session{ID: strings.Clone(session)}})
@@ -56,6 +57,7 @@ func witnessOf(v command.View, common uint64) (command.Witness, error) {
 	err = cmp.Or(err, v.Locks("", add))
 	held := len(locks)
 	err = cmp.Or(err, v.RetainedLocks("", add))
+
 	for i, l := range locks {
 		s, missing := v.Session(l.Session.ID)
 		l.Session.TTL, l.Session.LockDelay = s.TTL, s.LockDelay
@@ -78,6 +80,7 @@ func witnessOf(v command.View, common uint64) (command.Witness, error) {
 			w.Locks = append(w.Locks, l)
 		}
 	}
+
 	w.Unreadable = errors.Is(err, command.ErrCorrupt) && w.Revision > common
 	// An edge receives the recovered cluster's settings before its keys. A pause with a higher revision than
 	// the keys may therefore be the cluster's current pause, which is not lost.

@@ -47,7 +47,9 @@ func (p *Permissions) Apply(f *os.File, o Options) error {
 		mode &= 0o700
 	}
 	ownerKept, groupKept := keepOwner(f, p.UID, p.GID)
-	if (!groupKept && mode&0o044 == 0o040) || (!ownerKept && p.UID != 0 && mode&0o044 == 0) {
+	groupLosesAccess := !groupKept && mode&0o044 == 0o040
+	ownerLosesAccess := !ownerKept && p.UID != 0 && mode&0o044 == 0
+	if groupLosesAccess || ownerLosesAccess {
 		return ErrOwnership
 	}
 	if !groupKept { // The rights of the old group must not pass to another one.

@@ -78,6 +78,7 @@ func Replace(dir Dir, name string, o Options, write func(io.Writer) error) (err 
 			return err
 		}
 	}
+
 	perm := fs.FileMode(0o600)
 	if o.Privacy == Shared && kept == nil {
 		perm = 0o666
@@ -92,6 +93,7 @@ func Replace(dir Dir, name string, o Options, write func(io.Writer) error) (err 
 		}
 		err = cmp.Or(err, f.Close()) // This releases the lock, so it must follow the rename.
 	}()
+
 	switch {
 	case kept != nil:
 		err = kept.Apply(f, o)
@@ -101,6 +103,7 @@ func Replace(dir Dir, name string, o Options, write func(io.Writer) error) (err 
 	if err != nil {
 		return err
 	}
+
 	if err := write(f); err != nil {
 		return err
 	}

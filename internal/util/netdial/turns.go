@@ -46,6 +46,7 @@ func InTurn[T any](
 				}
 			}()
 		}()
+
 		timer := time.NewTimer(headStart)
 		defer timer.Stop()
 		for yielded, alone, ordered := 0, true, true; yielded < len(addresses); {
@@ -56,6 +57,7 @@ func InTurn[T any](
 					finished <- i
 				}(started)
 			}
+
 			if len(ready) > 0 && (ready[0] == yielded || !ordered) {
 				next := attempts[ready[0]]
 				ready, yielded = ready[1:], yielded+1
@@ -64,6 +66,7 @@ func InTurn[T any](
 				}
 				continue
 			}
+
 			select {
 			case i := <-finished:
 				ready, received = append(ready, i), received+1

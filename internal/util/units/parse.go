@@ -67,6 +67,7 @@ func ParseTime(text string, now time.Time) (time.Time, error) {
 		d, err := ParseSpan(text[:len(text)-len(" ago")])
 		return now.Add(-d), err
 	}
+
 	m := timePattern.FindStringSubmatch(text)
 	if m == nil || (m[1] == "" && m[2] == "") || strings.HasPrefix(text, "-") {
 		return now, wrong
@@ -79,6 +80,7 @@ func ParseTime(text string, now time.Time) (time.Time, error) {
 	if !ok {
 		return now, wrong
 	}
+
 	on := func(day time.Time, zone *time.Location) time.Time {
 		return time.Date(day.Year(), day.Month(), day.Day(), clock.Hour(), clock.Minute(), clock.Second(), clock.Nanosecond(), zone)
 	}
@@ -91,6 +93,7 @@ func ParseTime(text string, now time.Time) (time.Time, error) {
 			return now, wrong
 		}
 	}
+
 	switch found := instantsOf(on(day, time.UTC), zone); len(found) {
 	case 0:
 		return now, fmt.Errorf("%q did not occur, because the clocks were put forward: add a UTC offset, such as %s", text, on(day, zone).Format("-07:00"))

@@ -240,6 +240,7 @@ func (av *Availability) Problem(links linkmap.Map, now time.Time) Problem {
 	if av.pauser.Paused() || av.Failure() != nil {
 		return Problem{} // these two states are reported separately
 	}
+
 	r, leader := av.Results(now), av.cluster.LeaderID()
 	if stall := av.commitStall(links, r); stall != "" {
 		return Problem{Kind: ProblemNoCommits, Text: stall, Lasted: r.Stalled, rejectWrites: true}
@@ -247,6 +248,7 @@ func (av *Availability) Problem(links linkmap.Map, now time.Time) Problem {
 	if r.leaderSays != "" && leader != av.ID {
 		return Problem{Kind: ProblemNoCommits, Text: r.leaderSays, rejectWrites: true}
 	}
+
 	if r.Failure != nil && av.silentFor(av.cluster.RemoteTimeout(silentLeaderLimit*av.Cfg.Heartbeat, 2), now) {
 		p := Problem{Kind: ProblemNoLeader}
 		if leader == "" {
@@ -257,6 +259,7 @@ func (av *Availability) Problem(links linkmap.Map, now time.Time) Problem {
 		p.Lasted, p.rejectWrites = r.failing, r.failing > av.cluster.RemoteTimeout(av.Cfg.Wait, 6)
 		return p
 	}
+
 	if faults := largeMessageFaults(links, av.ID, leader); len(faults) > 0 {
 		return Problem{Kind: ProblemLink, Text: "large writes cannot be committed" + av.Because(faults)}
 	}
@@ -264,6 +267,7 @@ func (av *Availability) Problem(links linkmap.Map, now time.Time) Problem {
 		return Problem{Kind: ProblemLink, Text: fmt.Sprintf("large writes cannot be committed: the connection from %s to %s broke while it carried a write of %d KiB",
 			av.Cfg.Self.Name, av.cluster.NameOf(lost.Leader), lost.Bytes>>10)}
 	}
+
 	switch limit := av.cluster.RemoteTimeout(behindLimit*av.Cfg.Heartbeat, 2); {
 	case r.Behind > limit:
 		return Problem{

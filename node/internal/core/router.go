@@ -52,6 +52,7 @@ func (rt *Router) withLeader(parent context.Context, bytes int, mayGiveUp bool, 
 		attempts, stop = context.WithTimeoutCause(parent, timeout+upload, command.ErrNoLeader)
 		defer stop()
 	}
+
 	var last error
 	for {
 		changed := rt.cluster.Changes()
@@ -64,12 +65,14 @@ func (rt *Router) withLeader(parent context.Context, bytes int, mayGiveUp bool, 
 		if rt.pauser.Paused() {
 			return command.ErrPaused
 		}
+
 		if leader != "" {
 			last = do(attempts, leader)
 			if last == nil || !IsRetryable(last) {
 				return last
 			}
 		}
+
 		if mayGiveUp && provenance.GivesUp(parent) {
 			return command.ErrNoLeader
 		}

@@ -130,6 +130,7 @@ func (wd *Watchdog) checkProgress(term uint64) {
 		if r.Term != term {
 			r.Index = 0
 		}
+
 		// The member does not count as stalled while a request to it is in flight, which may take a
 		// long time, unless it has repeatedly rejected earlier requests. Nor does it count as
 		// stalled while requests to it fail, because restarting the member does not help if
@@ -148,14 +149,18 @@ func (wd *Watchdog) checkProgress(term uint64) {
 		}
 		behind = append(behind, memberPosition{id, r.Index, answers && r.Index < last && !moves})
 	}
+
 	losing = losing && wd.availability.Results(now).Stalled > leaderStallHeartbeats*wd.Cfg.Heartbeat && !wd.raftLog.IsWriting(commit+1)
 	wd.observe(lossStall, term, commit, losing && wd.lostMajority(term, commit), now, 0, wd.yieldForLoss)
+
 	moving = moving || wd.raftLog.IsWriting(commit+1) // the disk monitor handles a slow append
 	stalled := answering > voters/2 && !moving && (commit < last || wd.group.FailedWithin(wd.Cfg.Heartbeat))
 	wd.observe(wd.ID, term, commit, stalled, now, leaderStallHeartbeats*wd.Cfg.Heartbeat, wd.unblockLeader)
+
 	applied, _ := wd.state.Applied()
 	overtaken := applied < commit && wd.voterAhead(applied) != ""
 	wd.observe(applyStall, term, applied, overtaken, now, leaderStallHeartbeats*wd.Cfg.Heartbeat, wd.yieldForApply)
+
 	if wd.withoutProgress(wd.ID) > wd.Cfg.Heartbeat {
 		return
 	}
@@ -256,7 +261,8 @@ func (wd *Watchdog) stallTimeout() time.Duration { return memberStallHeartbeats 
 func (wd *Watchdog) isResponsive(id string, now time.Time) bool {
 	link := wd.transport.Link(id)
 	r, ok := wd.reports.Get(id)
-	return now.Sub(link.LastContact) < wd.Cfg.Heartbeat+wd.transport.RoundTrip(id) && !link.Paused && (!ok || (r.Disk != command.DiskFull && !r.Disk.Down()))
+	diskAccepts := !ok || (r.Disk != command.DiskFull && !r.Disk.Down())
+	return now.Sub(link.LastContact) < wd.Cfg.Heartbeat+wd.transport.RoundTrip(id) && !link.Paused && diskAccepts
 }
 
 // observe records the log position of a member or of the leader, and whether it is stalled there.

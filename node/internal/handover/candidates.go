@@ -51,7 +51,9 @@ func (ho *Handover) EligibleVoters() []Candidate {
 		if links.Reach(m.ID) < links.Reach(ho.ID) {
 			continue
 		}
-		if r, reported := ho.reports.Get(m.ID); reported && m.Voter && m.Healthy && r.Differs == 0 && !r.Disk.Down() && m.ID != ho.ID {
+		r, reported := ho.reports.Get(m.ID)
+		fit := reported && m.Healthy && r.Differs == 0 && !r.Disk.Down()
+		if fit && m.Voter && m.ID != ho.ID {
 			eligible = append(eligible, Candidate{ID: m.ID, Priority: r.Priority, lastIndex: m.LastIndex, DiskHealthy: r.Disk.Well()})
 		}
 	}

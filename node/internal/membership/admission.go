@@ -64,6 +64,7 @@ func (ro *Roster) handleJoin(ctx context.Context, j join) (joined, error) {
 		}
 		return answer, err
 	}
+
 	unlock, err := ro.lockMembers(ctx)
 	if err != nil {
 		return joined{}, err
@@ -74,6 +75,7 @@ func (ro *Roster) handleJoin(ctx context.Context, j join) (joined, error) {
 		return joined{}, err
 	}
 	defer unlockName()
+
 	cluster, members, err := ro.cluster.ClusterTable()
 	if err != nil {
 		return joined{}, err
@@ -88,6 +90,7 @@ func (ro *Roster) handleJoin(ctx context.Context, j join) (joined, error) {
 		}
 		return joined{}, err
 	}
+
 	answer := joined{ClusterID: cluster.ID, Epoch: cluster.Epoch}
 	if j.Check {
 		return answer, nil
@@ -122,6 +125,7 @@ func (ro *Roster) admit(ctx context.Context, j join, cluster command.Cluster, me
 	case removed:
 		return "", command.ErrRemoved.With("%s", m.Name)
 	}
+
 	if j.Datacenter != cluster.Datacenter {
 		return "", command.ErrWrongCluster.With("the cluster's datacenter is %s, but %s was started with datacenter %s",
 			cluster.Datacenter, m.Name, j.Datacenter)
@@ -132,12 +136,14 @@ func (ro *Roster) admit(ctx context.Context, j join, cluster command.Cluster, me
 	if err := ro.checkLevel(m, members); err != nil {
 		return "", err
 	}
+
 	// An existing member already holds all keys, and must still be able to update its entry.
 	if !slices.ContainsFunc(members, func(old command.Member) bool { return old.ID == m.ID && old.Name == m.Name && old.Site == m.Site }) {
 		if err := ro.Fleet.AdmitMember(m, j.HasData); err != nil {
 			return "", err
 		}
 	}
+
 	for _, old := range members {
 		// The same ID at the same address is the member itself. The same ID at another address
 		// means that the member has moved, or that its data directory was copied. Two processes
@@ -148,6 +154,7 @@ func (ro *Roster) admit(ctx context.Context, j join, cluster command.Cluster, me
 		if m.ID == ro.ID && j.Incarnation == ro.Cfg.Incarnation { // it will update its own entry
 			return "", command.ErrNoLeader.With("%s was elected while its request to join was under way", m.Name)
 		}
+
 		short, cancel := context.WithTimeout(ctx, time.Second+4*ro.transport.RoundTrip(old.ID))
 		there, err := core.Ask[core.Pong](short, ro.transport, old.RaftAddr, peerproto.MethodPing, nil)
 		cancel()
@@ -221,7 +228,9 @@ func (ro *Roster) add(ctx context.Context, m command.Member, former string) erro
 // itself, and only to join as a learner.
 func (ro *Roster) AnswerJoin(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
 	return core.AnswerWith(ctx, req, func(ctx context.Context, j join) (joined, error) {
-		if m := j.Member; from.MayOnlyLearn && (m.ID != from.ID || m.Name != from.Name || m.Site != from.Site || m.Role != command.RoleLearner) {
+		m := j.Member
+		forItself := m.ID == from.ID && m.Name == from.Name && m.Site == from.Site
+		if from.MayOnlyLearn && (!forItself || m.Role != command.RoleLearner) {
 			if m.ID == from.ID && m.Role != command.RoleLearner {
 				return joined{}, command.ErrWrongCertificate.With("%s has a learner's certificate and cannot join as a %s: give it the cluster secret",
 					from.Name, m.Role)

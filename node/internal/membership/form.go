@@ -142,6 +142,7 @@ func (jn *Joiner) discover(ctx context.Context) error {
 	promised, _ := jn.identity.Cluster() // the cluster that this node or a candidate has promised to join
 	var problems []string                // why the nodes at the configured addresses cannot be used
 	me, formed := jn.self(), false
+
 	isGiven := func(addr string) bool { return slices.Contains(jn.Cfg.Join, addr) }
 	addresses := slices.Concat(jn.Cfg.Join, slices.DeleteFunc(slices.Clone(me.Met), isGiven))
 	for a := range greetInTurn(ctx, jn.transport, slices.DeleteFunc(addresses, func(addr string) bool { return addr == jn.Cfg.Self.RaftAddr }), me) {
@@ -160,6 +161,7 @@ func (jn *Joiner) discover(ctx context.Context) error {
 		if peer.Member.ID == jn.ID {
 			continue
 		}
+
 		jn.transport.Learn(peer.Member.ID, peer.Member.RaftAddr)
 		switch {
 		case peer.formed():
@@ -197,6 +199,7 @@ func (jn *Joiner) discover(ctx context.Context) error {
 			}
 		}
 	}
+
 	// All hosts in Config.Join may have been retired. The leader still calls the member that this node replaces.
 	if addr := jn.caller.Load(); addr != nil && !formed && promised == "" && len(jn.Cfg.Join) > 0 {
 		ctx, cancel := context.WithTimeout(jn.Ctx, jn.Cfg.Wait) // silent hosts may have used up ctx
@@ -207,9 +210,11 @@ func (jn *Joiner) discover(ctx context.Context) error {
 		}
 		problems = append(problems, err.Error())
 	}
+
 	if jn.self().Expect > 0 && len(candidates) == jn.Cfg.BootstrapExpect {
 		return jn.formCluster(ctx, promised, candidates)
 	}
+
 	about := jn.Cfg.Self.Name + " has not found a cluster to join"
 	if formed {
 		about = jn.Cfg.Self.Name + " cannot join the cluster yet"

@@ -167,6 +167,7 @@ func (lo *Lockouts) lockOut(
 	if err != nil {
 		return result, err
 	}
+
 	replaced := slices.IndexFunc(edges, func(e core.StoredEdge) bool { return e.Site == l.Site && slices.Contains(e.Replaced, l.Node) })
 	if replaced >= 0 {
 		l.Removed = []string{l.Node}
@@ -184,6 +185,7 @@ func (lo *Lockouts) lockOut(
 	if lo.Cfg.OwnCA && slices.ContainsFunc(targets, lo.holdsSecret) {
 		l.ExposedCAs = slices.Compact(slices.Sorted(slices.Values(slices.Concat(l.ExposedCAs, lo.Cfg.TrustedCAs()))))
 	}
+
 	result.Lockout = l
 	result.Gaps, result.Warnings = lo.lockoutLimits(l, targets, cluster, tlsSetting)
 	if l.Node != name && !lo.Cfg.OwnCA && lo.Cfg.MayVote != nil {
@@ -200,6 +202,7 @@ func (lo *Lockouts) lockOut(
 				m.Name, m.Site))
 		}
 	}
+
 	sessions, err := lo.sessionsWarning(targets)
 	if err != nil {
 		return result, err
@@ -207,6 +210,7 @@ func (lo *Lockouts) lockOut(
 	if sessions != "" {
 		result.Warnings = append(result.Warnings, sessions)
 	}
+
 	targets = slices.DeleteFunc(targets, func(m command.Member) bool { return m.Role == command.RoleEdge })
 	for _, m := range targets {
 		if err := lo.roster.checkQuorumWithout(ctx, m.ID); err != nil {
@@ -216,6 +220,7 @@ func (lo *Lockouts) lockOut(
 			return result, cmp.Or(lo.handover.TransferLeadership(ctx, ""), error(command.ErrNotLeader)) // the request is retried on the next leader
 		}
 	}
+
 	changes := []command.SettingChange{{Name: command.LockoutSetting(l.Name()), Value: bytesutil.MustJSON(l)}}
 	for _, e := range edges {
 		if slices.Contains(l.Removed, e.ID) {
@@ -231,10 +236,12 @@ func (lo *Lockouts) lockOut(
 				e.Name, e.ID))
 		}
 	}
+
 	if err := request.CommitIfUnchanged(ctx, lo.writes, changes...); err != nil {
 		return result, err
 	}
 	lo.Log.Warn("locked out a node or site", "name", l.Name(), "members", l.Removed)
+
 	for _, m := range targets {
 		if _, err := lo.writes.Propose(ctx, &command.MemberRemove{ID: m.ID, Permanent: true}); err != nil {
 			return result, err
@@ -339,7 +346,8 @@ func planLockout(
 ) (l command.Lockout, targets []command.Member, err error) {
 	l = command.Lockout{Site: r.Site, Node: r.Node, Time: now.UTC()}
 	for _, m := range nodes {
-		if r.Node != "" && (m.Name == r.Node || m.ID == r.Node) && (r.Site == "" || r.Site == m.Site) {
+		named := r.Node != "" && (m.Name == r.Node || m.ID == r.Node)
+		if named && (r.Site == "" || r.Site == m.Site) {
 			l.Site, l.Node = m.Site, m.Name
 		}
 	}
@@ -351,6 +359,7 @@ func planLockout(
 			l.Time = e.Time.Add(time.Nanosecond)
 		}
 	}
+
 	repeated := slices.IndexFunc(earlier, func(e command.Lockout) bool { return e.Name() == l.Name() })
 	if repeated >= 0 {
 		l.Removed = slices.Clone(earlier[repeated].Removed)
@@ -368,6 +377,7 @@ func planLockout(
 			}
 		}
 	}
+
 	switch {
 	case len(targets) > 0 && r.Node != l.Node && !slices.ContainsFunc(targets, func(m command.Member) bool { return m.ID == r.Node }):
 		err = command.ErrNoTarget.With("%s is locked out already, and %s has joined since: to lock out that node too, give its ID", r.Node, targets[0].ID)
@@ -399,12 +409,14 @@ func (lo *Lockouts) lockoutLimits(l command.Lockout, targets []command.Member, c
 		gaps = append(gaps, "The cluster does not require TLS between nodes, so the host can join again under any name. "+
 			"Block its address with --allow-nodes or a firewall, and enable TLS on all nodes.")
 	}
+
 	if !lo.Cfg.OwnCA {
 		if tlsRequired {
 			warnings = append(warnings, "Certificates that become valid after the lockout are accepted. Revoke the host's access to your CA.")
 		}
 		return gaps, warnings
 	}
+
 	const replaceSecret = "Replace the secret on all other nodes, without keeping the old one."
 	unknown, edges := len(targets) == 0 && len(l.ExposedCAs) == 0, false
 	if slices.ContainsFunc(lo.Cfg.TrustedCAs(), l.Exposes) && !slices.ContainsFunc(targets, lo.holdsSecret) {
@@ -417,6 +429,7 @@ func (lo *Lockouts) lockoutLimits(l command.Lockout, targets []command.Member, c
 		gaps = append(gaps, fmt.Sprintf("%s is not a member and may have been a voter, so it may hold the cluster secret and issue itself new certificates. %s "+
 			"If you have done so since the host was lost, or it never had the secret, no further action is needed.", l.Name(), replaceSecret))
 	}
+
 	for _, m := range targets {
 		switch onlyLearns, seen := lo.peers.certificateOf(m.ID); {
 		case onlyLearns == (oldSecret{}):
@@ -431,6 +444,7 @@ func (lo *Lockouts) lockoutLimits(l command.Lockout, targets []command.Member, c
 			unknown = true
 		}
 	}
+
 	if unknown {
 		warnings = append(warnings,
 			"The leader cannot tell whether the host held the cluster secret. If it did, it can issue itself new certificates. "+replaceSecret)
@@ -458,6 +472,7 @@ func (lo *Lockouts) storeJoinToken(ctx context.Context, t command.JoinTokenRecor
 	if err := lo.requireLevelSites(nil); err != nil {
 		return err
 	}
+
 	var changes []command.SettingChange
 	record := t
 	record.Revoked, record.Kept = false, nil // set below
@@ -472,6 +487,7 @@ func (lo *Lockouts) storeJoinToken(ctx context.Context, t command.JoinTokenRecor
 			changes = append(changes, command.SettingChange{Name: command.SettingsOfJoinTokens + old.ID, Delete: true})
 		}
 	}
+
 	if t.UsedBy != "" {
 		switch {
 		case record.Revoked || t.Revoked:
@@ -481,6 +497,7 @@ func (lo *Lockouts) storeJoinToken(ctx context.Context, t command.JoinTokenRecor
 		}
 		record.UsedBy, record.UsedKey = t.UsedBy, t.UsedKey
 	}
+
 	if t.Revoked && !record.Revoked {
 		record.Revoked = true
 		for _, m := range WithEdges(lo.state.Members(), edges) {
@@ -492,6 +509,7 @@ func (lo *Lockouts) storeJoinToken(ctx context.Context, t command.JoinTokenRecor
 	if t.Expires.After(record.Expires) {
 		record.Expires = t.Expires
 	}
+
 	value, err := json.Marshal(record)
 	if err != nil {
 		return err
@@ -499,6 +517,7 @@ func (lo *Lockouts) storeJoinToken(ctx context.Context, t command.JoinTokenRecor
 	if err := lo.changeSettings(ctx, append(changes, command.SettingChange{Name: command.SettingsOfJoinTokens + t.ID, Value: value})...); err != nil {
 		return err
 	}
+
 	switch {
 	case t.Revoked:
 		lo.Log.Info("revoked a join token", "id", t.ID, "site", record.Site)

@@ -121,6 +121,7 @@ func (pe *Peers) Check(peer command.Hello) error {
 			}
 		}
 	}
+
 	if peer.Starts == 0 {
 		return nil // the peer has not opened its data directory yet, and only asks questions
 	}
@@ -130,9 +131,11 @@ func (pe *Peers) Check(peer command.Hello) error {
 	} else if peer.TLS {
 		pe.learnerCertificates.Store(peer.ID, false)
 	}
+
 	if pe.checkedBefore(peer) {
 		return nil
 	}
+
 	// A learner whose disk has failed accepts no data from any peer until it restarts.
 	if pe.Cfg.Self.Role == command.RoleLearner && pe.Failure() != nil && pe.disk.Disk().State == command.DiskFailed {
 		if !peer.MayOnlyLearn {
@@ -141,6 +144,7 @@ func (pe *Peers) Check(peer command.Hello) error {
 		pe.noteStart(peer)
 		return nil
 	}
+
 	// The check writes to the disk. While the disk hangs, each connection attempt would leave a
 	// goroutine and a connection blocked.
 	if d := pe.disk.Disk(); d.State.Down() {
@@ -150,6 +154,7 @@ func (pe *Peers) Check(peer command.Hello) error {
 	if !doubt {
 		return err
 	}
+
 	// The last handshake of a process that has exited can be read after the first handshake of its
 	// successor, and would then look like a rollback. Ask the peer which run is current.
 	switch now, err := pe.transport.Identify(pe.Ctx, peer.RaftAddr); {

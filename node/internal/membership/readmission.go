@@ -146,7 +146,8 @@ func (lo *Lockouts) readmit(
 	ctx context.Context, request command.ReadmissionRequest, stored command.Readmissions, nodes, members []command.Member, locked []command.Lockout,
 ) (r command.Readmission, err error) {
 	i := slices.IndexFunc(nodes, func(m command.Member) bool {
-		return (request.Site == "" || request.Site == m.Site) && (request.Node == "" || request.Node == m.Name || request.Node == m.ID)
+		atSite := request.Site == "" || request.Site == m.Site
+		return atSite && (request.Node == "" || request.Node == m.Name || request.Node == m.ID)
 	})
 	ttl, _ := request.Lifetime() // the API has validated it
 	switch {
@@ -187,7 +188,8 @@ func explainNoReadmission(r command.ReadmissionRequest, known []command.Member, 
 	})
 	j := slices.IndexFunc(locked, func(l command.Lockout) bool {
 		named := slices.ContainsFunc(l.Removed, func(id string) bool { return r.Node == id || r.Node == command.NameOfID(id) })
-		return (r.Site == "" || r.Site == l.Site) && (r.Node == "" || r.Node == l.Node || named)
+		atSite := r.Site == "" || r.Site == l.Site
+		return atSite && (r.Node == "" || r.Node == l.Node || named)
 	})
 	switch {
 	case i < 0 && j >= 0:

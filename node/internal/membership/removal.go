@@ -59,11 +59,13 @@ func (ro *Roster) remove(ctx context.Context, r removal) error {
 	if err != nil {
 		return err
 	}
+
 	// First finish any removal that an earlier leader started, so that its member no longer counts
 	// toward the majority.
 	if err := ro.removeFormerMembers(ctx); err != nil {
 		return err
 	}
+
 	i := slices.IndexFunc(h.Members, func(m nodestatus.MemberHealth) bool {
 		return (r.ID != "" && m.ID == r.ID) || (r.Address != "" && m.Address == r.Address)
 	})
@@ -77,6 +79,7 @@ func (ro *Roster) remove(ctx context.Context, r removal) error {
 		}
 		return command.ErrNoTarget.With("%s was not found in the Raft configuration", what)
 	}
+
 	m := h.Members[i]
 	if err := ro.checkQuorumWithout(ctx, m.ID); err != nil {
 		return err
@@ -87,6 +90,7 @@ func (ro *Roster) remove(ctx context.Context, r removal) error {
 		}
 		return command.ErrNotLeader // the request is retried on the new leader
 	}
+
 	ro.Log.Info("removing a member", "name", m.Name, "id", m.ID)
 	// Remove the member from the members table first. It still receives the log then, so it learns
 	// of its removal and does not request votes later.

@@ -210,6 +210,7 @@ func (pm *Promotion) takeTail(ctx context.Context, p epochs.Promotion) error {
 	if err != nil {
 		return err
 	}
+
 	if page.First > holds+1 || (page.Last < holds+1 && p.Index > holds) {
 		if err := pm.transfers.RepairFrom(ctx, p.SourceAddr, false); err != nil {
 			return err
@@ -224,6 +225,7 @@ func (pm *Promotion) takeTail(ctx context.Context, p epochs.Promotion) error {
 			return err
 		}
 	}
+
 	if err := pm.checkSource(ctx, p); err != nil {
 		return err
 	}
@@ -231,6 +233,7 @@ func (pm *Promotion) takeTail(ctx context.Context, p epochs.Promotion) error {
 	if err := pm.localLog.DropLog(ctx); err != nil {
 		return err
 	}
+
 	for next := holds + 1; next <= p.Index; {
 		if len(page.Entries) == 0 || page.Entries[0].Index != next {
 			return fmt.Errorf("the log of %s has no entry %d", p.Source, next)

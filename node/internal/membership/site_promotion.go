@@ -376,6 +376,7 @@ func chooseSeed(p *command.PromotionPlan) (request epochs.Promotion, err error) 
 	further := func(a, b *command.Standing) bool {
 		return command.CompareLogs(*a, *b) > 0
 	}
+
 	var source, seed *command.Standing
 	var unfit, mayOnlyLearn []string
 	for i := range p.Members {
@@ -398,6 +399,7 @@ func chooseSeed(p *command.PromotionPlan) (request epochs.Promotion, err error) 
 			seed = s
 		}
 	}
+
 	if len(mayOnlyLearn) > 0 {
 		unfit = append(unfit, strings.Join(mayOnlyLearn, ", ")+
 			": only a learner's certificate, so use holdfast recover, or restart the node with the cluster secret in --tls-secret-file, or with a voter's certificate")
@@ -413,6 +415,7 @@ func chooseSeed(p *command.PromotionPlan) (request epochs.Promotion, err error) 
 	case !further(source, seed):
 		source = seed
 	}
+
 	p.Seed, p.Source, p.Revision, p.Certified = seed.Name, source.Name, source.Revision, source.Certified
 	p.Confirm = p.ConfirmText()
 	request = epochs.Promotion{Epoch: p.Epoch, Index: source.LastIndex, Term: source.LastTerm}

@@ -85,6 +85,7 @@ func newVoterPlan(c *autopilot.Config, s *autopilot.State) voterPlan {
 	autopilot.SortServers(ids, s)
 	pilot, _ := c.Ext.(nodestatus.Autopilot)
 	e := voterPlan{leader: s.Leader, voters: len(s.Voters)}
+
 	asked := 0
 	var deadSpares []raft.ServerID
 	for _, id := range ids {
@@ -95,13 +96,15 @@ func newVoterPlan(c *autopilot.Config, s *autopilot.State) voterPlan {
 		}
 		invited := st.Home && st.Role.MayVote()
 		spare := st.Role == command.RoleSpare
-		if invited && !spare {
+		regular := invited && !spare
+		if regular {
 			asked++
 		}
 		votes, dead := srv.HasVotingRights(), st.IsDead(&pilot)
 		if votes && srv.Health.Healthy {
 			e.healthy++
 		}
+
 		can := st.CaughtUp && srv.Health.IsStable(time.Now(), c.ServerStabilizationTime)
 		switch {
 		case !invited && votes:
@@ -118,10 +121,11 @@ func newVoterPlan(c *autopilot.Config, s *autopilot.State) voterPlan {
 		case votes && spare:
 			e.acting = append(e.acting, id)
 		}
-		if votes && invited && !spare && srv.Health.Healthy && id != s.Leader {
+		if votes && regular && srv.Health.Healthy && id != s.Leader {
 			e.transferCandidates = append(e.transferCandidates, id)
 		}
 	}
+
 	e.dead = append(e.dead, deadSpares...)
 	// Round up to an odd number, because an even number of voters tolerates no more failures than
 	// the odd number below it.

@@ -32,7 +32,9 @@ func (vf *Verifier) setAside(ctx context.Context, d *core.Divergence) error {
 // transfer before any probe has compared the two. Voters check each other's disks in membership.Peers.Check.
 // If mayLag is set, being ahead of the member does not in itself count as a difference.
 func (vf *Verifier) setAsideIfDiverged(ctx context.Context, member string, mayLag bool) error {
-	if d := vf.currentDivergence(); vf.Cfg.SetAside == nil || (d != nil && d.Saved.Load()) || (d == nil && vf.cluster.Votes()) {
+	known := vf.currentDivergence()
+	saved := known != nil && known.Saved.Load()
+	if vf.Cfg.SetAside == nil || saved || (known == nil && vf.cluster.Votes()) {
 		return nil
 	}
 	view, err := vf.state.View()

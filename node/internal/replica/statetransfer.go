@@ -189,11 +189,13 @@ func (tr *StateTransfer) receive(ctx context.Context, full bool, open opener) (c
 			tries, rejected, corrupt, before = 0, 0, 0, req
 			backoff.Reset()
 		}
+
 		c, got, err := tr.receiveOnce(ctx, req, open)
 		taken, begun = taken+got, begun || got > 0
 		if err == nil {
 			return tr.completed(c, taken, began), nil
 		}
+
 		tries++
 		if got > 0 && !LinkFailed(err) {
 			rejected++
@@ -203,10 +205,13 @@ func (tr *StateTransfer) receive(ctx context.Context, full bool, open opener) (c
 		}
 		// The stream is not breaking, yet its data has been rejected in every attempt.
 		neverAccepted := rejected == transferAttempts-1
-		full = full || corrupt == 2 || (begun && (errors.Is(err, command.ErrDiverged) || neverAccepted))
-		if ctx.Err() != nil || !begun || tries == transferAttempts || command.ClassesCannotJoin.Has(err) || errors.Is(err, command.ErrNotRepaired) {
+		mismatched := begun && (errors.Is(err, command.ErrDiverged) || neverAccepted)
+		full = full || corrupt == 2 || mismatched
+		permanent := command.ClassesCannotJoin.Has(err) || errors.Is(err, command.ErrNotRepaired)
+		if ctx.Err() != nil || !begun || tries == transferAttempts || permanent {
 			return command.CatchUp{}, err
 		}
+
 		tr.Log.Info("resuming an interrupted state transfer", "error", err, "bytes", got)
 		if !backoff.Wait(ctx) {
 			return command.CatchUp{}, ctx.Err()
@@ -217,8 +222,9 @@ func (tr *StateTransfer) receive(ctx context.Context, full bool, open opener) (c
 // LinkFailed reports whether a request to a member has failed because there was no connection, or the
 // connection broke. Such an error says nothing about whether the request can succeed.
 func LinkFailed(err error) bool {
-	return errors.As(err, new(*net.OpError)) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
-		errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, command.ErrOutcomeUnknown)
+	broken := errors.As(err, new(*net.OpError)) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
+	timedOut := errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded)
+	return broken || timedOut || errors.Is(err, command.ErrOutcomeUnknown)
 }
 
 // receiveOnce receives one stream, and also returns the number of bytes that it read.

@@ -60,7 +60,8 @@ func (sc *Shortcuts) journalNeeds(e entryRange, members []command.Member) bool {
 	first, _, _ := sc.logs.Bounds() // after an error, the log counts as complete
 	return slices.ContainsFunc(members, func(m command.Member) bool {
 		r, _ := sc.reports.Get(m.ID) // even an old report counts, because the learner may return at any time
-		return r.FeedsJournal && first <= r.LastIndex+1 && r.LastIndex <= e.to && !sc.journalsCanWait(r) && !sc.journalsHaveLeft(r)
+		needsRange := first <= r.LastIndex+1 && r.LastIndex <= e.to
+		return r.FeedsJournal && needsRange && !sc.journalsCanWait(r) && !sc.journalsHaveLeft(r)
 	})
 }
 

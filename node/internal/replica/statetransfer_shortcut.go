@@ -172,7 +172,8 @@ func (sc *Shortcuts) shortcut(id string, r core.Report) (entryRange, error) {
 	}
 	log := sc.logs.Bytes(r.LastIndex, skipped.to+1)
 	delta, ok, err := sc.state.DeltaBytes(r.Revision, r.Lineage)
-	if err != nil || !ok || (!slow && log < shortcutMinLog) || log/shortcutRatio <= delta {
+	worthwhile := (slow || log >= shortcutMinLog) && log/shortcutRatio > delta
+	if err != nil || !ok || !worthwhile {
 		return entryRange{}, err
 	}
 	return skipped, nil

@@ -191,8 +191,8 @@ func (az *Authorizer) authorize(ctx context.Context, from command.Hello, f prove
 	}
 	f.Node, f.Site = az.nameAndSite(from)
 	f.Proof, f.Voter, f.Lenient = provenance.ProofOf(ctx), az.votesAtHome(from, rules.Home), !rules.proofsRequired
-	if f.Action == provenance.ActionWrite && f.Proof == nil &&
-		(az.isHousekeeping(from.ID, f.Command) || az.reportsOwnStorage(from.ID, f.Command) || az.withdrawsOwnWaiter(f.Site, f.Command)) {
+	unprovenWrite := f.Action == provenance.ActionWrite && f.Proof == nil
+	if unprovenWrite && (az.isHousekeeping(from.ID, f.Command) || az.reportsOwnStorage(from.ID, f.Command) || az.withdrawsOwnWaiter(f.Site, f.Command)) {
 		return nil, nil
 	}
 	// Labels select policies and tokens, so a site that could label itself could choose its own rights.

@@ -127,6 +127,7 @@ func (a *admission) reserveRoom() error {
 	if w.Once != "" && a.treeKeys == 0 && !a.Deletes.takeResult(a.disk.UsableFree(), d.Reserve) {
 		return errNoRoomForResults
 	}
+
 	// A deleted key is stored three times: in the log, in history and in a tombstone.
 	need := 3*uint64(len(w.Encoded)) + w.Space
 	if a.treeKeys > 0 {
@@ -150,6 +151,7 @@ func (a *admission) reserveRoom() error {
 			tooLarge = "first delete some of the keys that the session holds"
 		}
 	}
+
 	if err := a.checkRoomToDelete(need, tooLarge); err != nil {
 		return err // fail before using up a round that smaller deletes could use
 	}

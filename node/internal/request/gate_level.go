@@ -69,7 +69,8 @@ func (wg *WriteGate) needsFleets(w groupcommit.Write) bool {
 	_, queued := w.Command.(*command.Lock)
 	put, _ := w.Command.(*command.Put)
 	expires := w.Deletes && w.Level == command.LevelExpiry && wg.state.LastJump() > 0 // see command.LockPause.Jumped
-	return queued || (put != nil && put.TTL != 0) || expires || wg.followsPromotion(w.Command)
+	hasTTL := put != nil && put.TTL != 0
+	return queued || hasTTL || expires || wg.followsPromotion(w.Command)
 }
 
 func hasSessions(state core.StateReader) (found bool, err error) {

@@ -22,6 +22,7 @@ func (a *admission) enforceLockPause() error {
 	if err != nil || (!conditional && !usesLocks(c)) {
 		return err
 	}
+
 	clock := a.cluster.Tenure()
 	if clock == nil { // the entry with the pause may not be applied yet
 		return command.ErrNotLeader
@@ -32,6 +33,7 @@ func (a *admission) enforceLockPause() error {
 		}
 		return command.ErrLocksUndecided
 	}
+
 	var left, giveUp time.Duration
 	var expired []command.TxnError
 	var acquired map[string]string
@@ -51,6 +53,7 @@ func (a *admission) enforceLockPause() error {
 		}
 		return false
 	})
+
 	switch refused := left > 0 || len(expired) > 0; {
 	case err != nil, repeated && len(acquired) == 0:
 		return err
@@ -147,7 +150,8 @@ func writesWithRelease(view command.View, c command.Command, key string, value [
 		return true
 	}
 	for op := range command.Ops(c) {
-		if op.Verb.Writes() && op.Verb != command.VerbUnlock && !listsHolders(&op) && (op.Key != key || op.Verb.Puts() || op.Verb.IsTree()) {
+		writesData := op.Verb.Writes() && op.Verb != command.VerbUnlock && !listsHolders(&op)
+		if writesData && (op.Key != key || op.Verb.Puts() || op.Verb.IsTree()) {
 			return true
 		}
 	}

@@ -12,11 +12,14 @@ func (a *admission) revokeIfForeign() error {
 	w := &a.w
 	destroy, ok := w.Command.(*command.SessionDestroy)
 	caller := fair.UserOf(w.Author).Owner
-	if !ok || destroy.Revoke || caller == 0 || w.Once != "" || a.state.Level() < command.LevelFleets {
+	plainDestroy := ok && !destroy.Revoke
+	if !plainDestroy || caller == 0 || w.Once != "" || a.state.Level() < command.LevelFleets {
 		return nil
 	}
 	s, creator, err := a.state.SessionWithCreator(destroy.ID) // the state machine reports an unreadable session
-	if owner := fair.UserOf(creator).Owner; err != nil || owner == 0 || owner == caller || s.LockDelay == 0 || s.Lifetime() == 0 {
+	owner := fair.UserOf(creator).Owner
+	foreign := owner != 0 && owner != caller
+	if err != nil || !foreign || s.LockDelay == 0 || s.Lifetime() == 0 {
 		return nil
 	}
 	if p, _, err := command.DecodeProposal(w.Encoded); err == nil {

@@ -80,12 +80,14 @@ func (pr *Proposer) Propose(ctx context.Context, c command.Command) (command.Res
 	if _, revision, ok := command.AsJournalBarrier(c); ok {
 		return command.Result{OK: true, Revision: revision, Err: pr.journals.AwaitRequired(ctx, c, revision), NeedsJournal: pr.journals.MayRequire(c)}, nil
 	}
+
 	ctx, detached := pr.router.WithDetachedWrite(ctx, c)
 	if !detached { // the probes of a detached learner always fail
 		if err := pr.availability.Await(ctx); err != nil {
 			return command.Result{}, notWritten(err)
 		}
 	}
+
 	var (
 		tracked *pending.Write
 		w       groupcommit.Write
@@ -99,6 +101,7 @@ func (pr *Proposer) Propose(ctx context.Context, c command.Command) (command.Res
 			pr.PendingWrites.End(tracked)
 		}
 	}()
+
 	prepare := func() {
 		tracked = pr.PendingWrites.Begin()
 		w.ID, w.Encoded = tracked.ID, command.AppendProposal(nil, &command.Proposal{ID: tracked.ID, Author: author, Command: c})
@@ -106,6 +109,7 @@ func (pr *Proposer) Propose(ctx context.Context, c command.Command) (command.Res
 	if pr.cluster.RoundTrip() > 0 {
 		prepare() // the timeout depends on the size
 	}
+
 	var lost *core.LostWrite
 	err := pr.router.WithLeaderForWrite(ctx, len(w.Encoded), func(ctx context.Context, leader string) (err error) {
 		if tracked == nil {
@@ -116,6 +120,7 @@ func (pr *Proposer) Propose(ctx context.Context, c command.Command) (command.Res
 		if !errors.Is(err, command.ErrOutcomeUnknown) {
 			return err
 		}
+
 		if leader != pr.ID && ctx.Err() == nil {
 			lost = &core.LostWrite{Leader: leader, Term: w.Term, Bytes: len(w.Encoded)}
 		}
@@ -127,6 +132,7 @@ func (pr *Proposer) Propose(ctx context.Context, c command.Command) (command.Res
 		}
 		return err
 	})
+
 	pr.availability.RecordWrite(len(w.Encoded), lost, err)
 	if provenance.EdgeIn(ctx) != nil {
 		res = resultForEdge(c, res)
@@ -181,11 +187,13 @@ func (pr *Proposer) sendToLeader(ctx context.Context, tracked *pending.Write, w 
 		}
 		return pr.gate.submit(ctx, w)
 	}
+
 	short, cancel := deadline.WithCancel(ctx)
 	defer cancel()
 	if !pr.PendingWrites.Send(tracked, w.Term, applied, cancel) {
 		return command.Result{}, command.ErrNotLeader
 	}
+
 	req := binary.BigEndian.AppendUint64(make([]byte, 0, 8+len(w.Encoded)), w.Term)
 	answer, err := pr.tracer.forward(short, leader, bytesutil.AppendLarge(req, w.Encoded))
 	var res command.Result
@@ -198,6 +206,7 @@ func (pr *Proposer) sendToLeader(ctx context.Context, tracked *pending.Write, w 
 		}
 		return res, nil
 	}
+
 	switch {
 	case errors.Is(err, command.ErrOutcomeUnknown):
 	case errors.Is(err, command.ErrInvalidCommand): // an older leader cannot decode a newer write

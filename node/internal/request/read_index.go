@@ -128,6 +128,7 @@ func (rd *Reader) gatherTerms(ctx context.Context, c *LeadershipProof, voters []
 		term := c.Term
 		go func() { answers <- answer{id, rd.AskTerm(ctx, id, term)} }()
 	}
+
 	var unasked []string
 	last := rd.lastProof.Load()
 	for _, id := range voters {
@@ -138,6 +139,7 @@ func (rd *Reader) gatherTerms(ctx context.Context, c *LeadershipProof, voters []
 			unasked = append(unasked, id)
 		}
 	}
+
 	askRest := func() {
 		for _, id := range unasked {
 			ask(id)
@@ -150,6 +152,7 @@ func (rd *Reader) gatherTerms(ctx context.Context, c *LeadershipProof, voters []
 	} else if len(unasked) > 0 {
 		hedge = time.After(hedgeAfter)
 	}
+
 	for possible := len(voters); len(c.by) < need; {
 		if possible < need {
 			return command.ErrNotLeader.With("a majority of the voters has not confirmed term %d", c.Term)
@@ -251,9 +254,11 @@ func (rd *Reader) ReadIndex(ctx context.Context, lease bool) (ReadIndex, error) 
 // because the voters' disks may have been rolled back. Await returns command.ErrDiverged if the
 // states differ.
 func (rd *Reader) Await(ctx context.Context, p ReadIndex) error {
-	if c := rd.cluster; rd.state.Level() < command.LevelLockRules && c.CommitIndex() < p.Index && p.Index <= c.LastIndex() &&
-		p.Leader != "" && p.Leader != rd.ID && c.LeaderID() == p.Leader && c.CurrentTerm() == p.LeaderTerm {
-		rd.transport.InjectCommit(p.Leader, p.LeaderTerm, p.Index) // a leader of an earlier release sends no commit notices
+	if c := rd.cluster; rd.state.Level() < command.LevelLockRules && c.CommitIndex() < p.Index && p.Index <= c.LastIndex() {
+		remoteLeader := p.Leader != "" && p.Leader != rd.ID
+		if remoteLeader && c.LeaderID() == p.Leader && c.CurrentTerm() == p.LeaderTerm {
+			rd.transport.InjectCommit(p.Leader, p.LeaderTerm, p.Index) // a leader of an earlier release sends no commit notices
+		}
 	}
 	if err := rd.state.WaitApplied(ctx, p.Index); err != nil {
 		return err

@@ -34,7 +34,8 @@ func raiseMode(v command.View, w command.Witness, since uint64) ([]command.Setti
 	s, at, err := command.ReadACLSetting(v)
 	_, first, firstErr := v.Setting(command.SettingACLBootstrap)
 	members, membersErr := v.Members()
-	if err = cmp.Or(err, firstErr, membersErr); err != nil || !w.Trusted || first == 0 || s.ChosenAt >= since || !w.Restrictions.StricterMode(s.Mode) {
+	lostMode := w.Trusted && s.ChosenAt < since && w.Restrictions.StricterMode(s.Mode)
+	if err = cmp.Or(err, firstErr, membersErr); err != nil || first == 0 || !lostMode {
 		return nil, err
 	}
 	// A higher ChosenAt would overrule a witness with a still stricter mode.
@@ -55,12 +56,13 @@ func keepPolicies(v command.View, w command.Witness, lost []command.LostRecord) 
 	if err = cmp.Or(err, membersErr); err != nil || (!w.Trusted && !siterules.IsSiteName(k.Site)) {
 		return nil, err
 	}
+
 	labels, err := command.ReadLabels(v, k.Site)
 	changed := false
 	for _, r := range lost {
 		var p command.SitePolicy
-		if json.Unmarshal(w.Records.Values[r.Setting], &p) != nil || r.Setting != command.SettingsOfSitePolicies+p.Site ||
-			p.Validate() != nil || (k.OfEdge && !siterules.SelectsSite(p.Site, k.Site, labels)) {
+		valid := json.Unmarshal(w.Records.Values[r.Setting], &p) == nil && r.Setting == command.SettingsOfSitePolicies+p.Site && p.Validate() == nil
+		if !valid || (k.OfEdge && !siterules.SelectsSite(p.Site, k.Site, labels)) {
 			continue
 		}
 		_, at, readErr := v.Setting(r.Setting)
@@ -72,6 +74,7 @@ func keepPolicies(v command.View, w command.Witness, lost []command.LostRecord) 
 	if !changed || err != nil {
 		return nil, err
 	}
+
 	current, policiesErr := command.ReadSitePolicies(v)
 	sites, sitesErr := edgeinfo.RemoteSites(v)
 	err = cmp.Or(policiesErr, sitesErr)
@@ -79,8 +82,10 @@ func keepPolicies(v command.View, w command.Witness, lost []command.LostRecord) 
 		name = command.SettingsOfSitePolicies + name
 		_, at, readErr := v.Setting(name)
 		err = cmp.Or(err, readErr)
-		return w.Records.Versions[name].Digest == 0 && (k.OfEdge || at > w.Revision || (w.Records.After < name && name <= w.Records.Through))
+		inReportedRange := w.Records.After < name && name <= w.Records.Through
+		return w.Records.Versions[name].Digest == 0 && (k.OfEdge || at > w.Revision || inReportedRange)
 	})
+
 	if put := k.Put(); len(put.Value) <= maxKeptPolicies {
 		return []command.SettingChange{put}, err
 	}

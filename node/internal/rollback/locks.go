@@ -30,6 +30,7 @@ func (rb *Detector) CoverLocks(w command.Witness) error {
 	if clock == nil {
 		return command.ErrNotLeader
 	}
+
 	var c lockCover
 	now, id := clock.Now(), fmt.Sprintf("%.128s@%d", w.Name, w.Revision)
 	_, err := rb.gate.UpdateLockPause(func(view command.View, p *command.LockPause) bool {
@@ -39,6 +40,7 @@ func (rb *Detector) CoverLocks(w command.Witness) error {
 		if slices.Contains(p.Heard, id) {
 			return false
 		}
+
 		c = lockCover{
 			view:    view,
 			pause:   p,
@@ -60,6 +62,7 @@ func (rb *Detector) CoverLocks(w command.Witness) error {
 	if err != nil {
 		return err
 	}
+
 	log := rb.Log.With("witness", fmt.Sprintf("%.128s", w.Name))
 	warn := func(text, remedy string, keys []string) {
 		if len(keys) > 0 {

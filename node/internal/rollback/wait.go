@@ -56,7 +56,8 @@ func (rb *Detector) pollWitnesses() {
 func (rb *Detector) mayEndWait() bool {
 	edges, err := rb.Fleet.Registered("*")
 	heard := err == nil && rb.heardMembersAndJournals()
-	return (heard && len(edges) == 0) || rb.anotherVoterHasEndedWait() || (heard && rb.Fleet.AreConnected(rb.Ctx, edges))
+	noneAwaited := heard && len(edges) == 0
+	return noneAwaited || rb.anotherVoterHasEndedWait() || (heard && rb.Fleet.AreConnected(rb.Ctx, edges))
 }
 
 func (rb *Detector) anotherVoterHasEndedWait() bool {

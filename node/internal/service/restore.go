@@ -241,6 +241,7 @@ func (rs *Restorer) buildEverywhere(ctx context.Context, b *buildRequest) error 
 	inTime, cancel := context.WithTimeout(ctx, rs.Cfg.BuildTimeout+due)
 	defer cancel()
 	defer context.AfterFunc(rs.Ctx, cancel)()
+
 	var voters, others sync.WaitGroup
 	var all int
 	var mu sync.Mutex
@@ -267,12 +268,14 @@ func (rs *Restorer) buildEverywhere(ctx context.Context, b *buildRequest) error 
 			}
 		})
 	}
+
 	voters.Wait()
 	cancel()
 	others.Wait()
 	if err := ctx.Err(); err != nil {
 		return err
 	}
+
 	if len(short) > 0 && len(built) <= all/2 {
 		return command.ErrDiskFull.With("only %d of %d voters have enough space to restore the snapshot file", len(built), all)
 	}

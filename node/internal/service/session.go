@@ -104,6 +104,7 @@ func (ss *Sessions) renew(ctx context.Context, id string) (command.Session, erro
 		if !ss.cluster.Leads(term) {
 			return command.Session{}, command.ErrNotLeader
 		}
+
 		restoring := ss.gate.IsRestoring()
 		session, missing := ss.session(id)
 		if missing != nil && (restoring || ss.gate.IsRestoring()) {
@@ -115,6 +116,7 @@ func (ss *Sessions) renew(ctx context.Context, id string) (command.Session, erro
 		if missing != nil && !errors.Is(missing, command.ErrSessionNotFound) {
 			return command.Session{}, missing
 		}
+
 		if missing == nil {
 			busy, err := ss.Timers.Restart(id, session.Lifetime())
 			if err != nil {
@@ -132,6 +134,7 @@ func (ss *Sessions) renew(ctx context.Context, id string) (command.Session, erro
 				return command.Session{}, err
 			}
 		}
+
 		// Confirm leadership last. The round proves that no other leader existed when the timer was
 		// restarted, so any later leader gives the session its full TTL after that time. It also
 		// proves that the lookup above saw the latest state. In the opposite order, the timer could

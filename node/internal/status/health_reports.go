@@ -120,7 +120,8 @@ func (hr *HealthReports) Receive(from string, req []byte) error {
 // healthOf returns the parts of another member's last report that still count.
 func (re *Reporter) healthOf(m command.Member, v *memberView) (r core.HealthReport) {
 	stored, ok := re.reports.Health.Load(m.ID)
-	if !ok || m.Level < command.LevelLockRules || v.detached || (!v.heard && !v.link.Paused) {
+	outOfContact := v.detached || (!v.heard && !v.link.Paused)
+	if !ok || m.Level < command.LevelLockRules || outOfContact {
 		return r
 	}
 	r = stored.(core.HealthReport)

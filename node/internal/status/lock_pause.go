@@ -29,6 +29,7 @@ func (ev *EventLog) recordLockPause() {
 	if t == nil {
 		return
 	}
+
 	if settings := ev.state.SettingsChanged(); w.settings == nil || settings != *w.settings || w.pause.NeedsReview(t.Now()) {
 		p, err := ev.gate.StartedLockPause(t)
 		if err != nil {
@@ -44,6 +45,7 @@ func (ev *EventLog) recordLockPause() {
 		w.pause = p
 		t.WithheldKeys.Store(p.DescribeWithheld())
 	}
+
 	until := w.pause.Until
 	if len(w.pause.Awaited) > 0 && t.Now() >= until-rollback.JournalsDue {
 		ev.rollbacks.CoverSilentJournals(t)
@@ -58,6 +60,7 @@ func (ev *EventLog) recordLockPause() {
 	t.LocksPausedUntil.Store(int64(until))
 	t.LocksUnknown.Store(w.pause.Unknown)
 	ev.logLockPause(t.KnownLockPause(), until)
+
 	unheard := strings.Join(ev.rollbacks.UnheardJournals(t, &ev.unheard), ", ")
 	if was, _ := t.UnheardJournals.Load().(string); unheard != was {
 		t.UnheardJournals.Store(unheard)

@@ -69,6 +69,7 @@ func (re *Reporter) Status() nodestatus.NodeStatus {
 	s.LastContact, _ = re.cluster.LastContact()
 	s.RoundTrip = re.cluster.RoundTrip()
 	s.LeaderChanges, s.ElectionsForced = re.detector.Elections()
+
 	if view, err := re.state.View(); err == nil {
 		defer view.Close()
 		s.Cluster, s.AppliedIndex, s.Revision, s.Lineage = view.Cluster(), view.Applied(), view.Revision(), view.Lineage()
@@ -86,6 +87,7 @@ func (re *Reporter) Status() nodestatus.NodeStatus {
 			}
 		}
 	}
+
 	links, now := re.cluster.Links(), time.Now()
 	if t := re.cluster.Tenure(); t != nil {
 		s.LocksPaused, s.LocksUnknown = t.KnownLockPause(), t.LocksUnknown.Load()
@@ -94,12 +96,14 @@ func (re *Reporter) Status() nodestatus.NodeStatus {
 		s.UnheardJournals, _ = t.UnheardJournals.Load().(string)
 		s.UnreachedRevision = t.Unreached.Load()
 	}
+
 	s.Degraded, s.FaultyLinks = re.availability.Problem(links, now).Text, re.cluster.DescribeLinks(links.Faulty(re.ID))
 	if re.pauser.Paused() {
 		s.Degraded = "replication to this node is paused"
 	} else if re.Facts.Diverged() != 0 {
 		s.Degraded = command.DivergedReason
 	}
+
 	switch failure := re.Failure(); {
 	case failure != nil && re.servesDespiteDisk(s):
 		s.Ready, s.Degraded = true, failure.Error()
@@ -132,6 +136,7 @@ func (re *Reporter) Status() nodestatus.NodeStatus {
 	default:
 		s.Ready = true
 	}
+
 	// The details of the corruption name keys, and /readyz needs no token.
 	if re.Cfg.Self.Role == command.RoleLearner && len(re.state.Corruptions()) > 0 {
 		s.Degraded = strings.TrimPrefix(s.Degraded+"; "+corruptReason, "; ")
@@ -163,8 +168,12 @@ func (re *Reporter) servesDespiteDisk(s nodestatus.NodeStatus) bool {
 	replacing := re.ReadOnly != nil && re.ReadOnly.Replacing
 	self := re.Cfg.Self
 	alone := !slices.ContainsFunc(re.state.Members(), func(m command.Member) bool { return m.Site == self.Site && m.Name != self.Name })
-	return (alone || cutOff || replacing) && s.Disk.State == command.DiskFailed && self.Role == command.RoleLearner && !re.Cfg.AskLeader &&
-		s.Cluster.ID != "" && re.guard.StateError() == nil && !re.state.LastFresh().IsZero()
+	needed := alone || cutOff || replacing
+	readsLocally := self.Role == command.RoleLearner && !re.Cfg.AskLeader
+	if !needed || !readsLocally || s.Disk.State != command.DiskFailed {
+		return false
+	}
+	return s.Cluster.ID != "" && re.guard.StateError() == nil && !re.state.LastFresh().IsZero()
 }
 
 // SitesAnswer is the response of MethodSites.
@@ -328,6 +337,7 @@ func (re *Reporter) sites(others func(command.Member, *command.Server)) ([]comma
 	if err != nil {
 		return nil, 0, err
 	}
+
 	voters := re.cluster.AllVoters()
 	leader, home := re.cluster.LeaderID(), view.Cluster().HomeSite
 	byName := map[string]*command.Site{}
@@ -342,6 +352,7 @@ func (re *Reporter) sites(others func(command.Member, *command.Server)) ([]comma
 		case s.Role == command.RoleSpare:
 			s.State = "spare"
 		}
+
 		if m.ID == re.ID {
 			s.Priority, s.TLS, s.Problem = re.Cfg.LeaderPriority, re.ownTLS(), ownProblem(re.Env, re.state)
 			if own, ok := re.reports.Health.Load(m.ID); ok {
@@ -378,6 +389,7 @@ func (re *Reporter) sites(others func(command.Member, *command.Server)) ([]comma
 		if s.Leader {
 			s.State = "leader"
 		}
+
 		site := byName[m.Site]
 		if site == nil {
 			site = &command.Site{Name: m.Site, Home: m.Site == home}
@@ -389,6 +401,7 @@ func (re *Reporter) sites(others func(command.Member, *command.Server)) ([]comma
 		site.Leader = site.Leader || s.Leader
 		site.Servers = append(site.Servers, s)
 	}
+
 	out := make([]command.Site, 0, len(byName))
 	for _, s := range byName {
 		slices.SortFunc(s.Servers, func(a, b command.Server) int { return strings.Compare(a.Name, b.Name) })

@@ -35,8 +35,8 @@ type TokenChecker struct {
 
 // CannotApply reports whether a failed, stalled or full disk, corruption or a pause may keep this node from applying entries.
 func (tc *TokenChecker) CannotApply() bool {
-	return tc.Failure() != nil || tc.disk.DiskProblem() != nil || tc.disk.Disk().State == command.DiskFull ||
-		tc.Facts.RepairAwaited.Load() || tc.pauser.Paused()
+	cannotWrite := tc.Failure() != nil || tc.disk.DiskProblem() != nil || tc.disk.Disk().State == command.DiskFull
+	return cannotWrite || tc.Facts.RepairAwaited.Load() || tc.pauser.Paused()
 }
 
 // Trails reports whether this node has been behind the leader, or unable to tell, for a few seconds.

@@ -126,6 +126,7 @@ func (dm *DiskMonitor) checkDisk(w *diskHistory, d nodestatus.Disk, now time.Tim
 		dm.lastQuorumFull.Store(false)
 		dm.lastQuorumFree.Store(d.Free)
 	}
+
 	before := dm.now.Swap(&d)
 	if before == nil || before.State != d.State {
 		dm.cluster.Notify()
@@ -138,6 +139,7 @@ func (dm *DiskMonitor) checkDisk(w *diskHistory, d nodestatus.Disk, now time.Tim
 		dm.diskRecovered(w, now)
 	}
 	w.stalled = stalled
+
 	if d.State.Down() {
 		dm.muteLeader()
 		// Voters start an election as soon as they hear that this node must not lead. Notify the
@@ -157,10 +159,12 @@ func (dm *DiskMonitor) checkDisk(w *diskHistory, d nodestatus.Disk, now time.Tim
 		}
 		return
 	}
+
 	dm.mute.Store(false)
 	dm.cluster.SetLeaderHint(nil)
 	dm.Ineligible.Store(nil)
 	dm.Unsteady.Store(now.Before(w.until))
+
 	rest := diskHandoverInterval
 	if d.State == command.DiskFull {
 		rest = fullDiskHandoverInterval

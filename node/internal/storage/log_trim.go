@@ -78,10 +78,12 @@ func (lk *LogKeeper) trimLog(t *logTrimmer, d nodestatus.Disk) error {
 	if err != nil || last == 0 {
 		return err
 	}
+
 	t.recent = append(t.recent, last)
 	if len(t.recent) > int(fullLogAge/trimPeriod)+1 {
 		t.recent = t.recent[1:]
 	}
+
 	full, limit := d.State == command.DiskFull, lk.logByteLimit(last)
 	wanted := limit
 	if full {
@@ -92,6 +94,7 @@ func (lk *LogKeeper) trimLog(t *logTrimmer, d nodestatus.Disk) error {
 	if !full && lk.logs.Bytes(first-1, last) <= limit+limit/trimSlack {
 		return nil
 	}
+
 	keep := first + uint64(sort.Search(int(last-first), func(i int) bool { return lk.logs.Bytes(first+uint64(i)-1, last) <= limit }))
 	if full && len(t.recent) > int(fullLogAge/trimPeriod) {
 		keep = max(keep, t.recent[0])
@@ -105,6 +108,7 @@ func (lk *LogKeeper) trimLog(t *logTrimmer, d nodestatus.Disk) error {
 	if keep = min(keep, last, snapshots[0].Index, lk.cluster.AppliedIndex()); keep <= first {
 		return nil
 	}
+
 	if (full || limit < wanted) && time.Since(t.warned) > trimWarnPeriod {
 		t.warned = time.Now()
 		lk.Log.Warn("the disk is low on space: keeping less of the Raft log than --log-retention, so absent members will catch up by state transfer",
