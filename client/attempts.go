@@ -92,14 +92,17 @@ func (a *attempts) failed(s server, err error) {
 		a.c.startAt(s) // The current server may be one that refuses only this request.
 	}
 	a.c.skipServer(s)
+
 	apiErr, responded := errors.AsType[*Error](err)
 	noLeader := errors.Is(err, command.ErrNoLeader)
 	_, withheld := errors.AsType[withheldError](err)
 	dial, ok := errors.AsType[*net.OpError](err)
 	undialed := ok && dial.Op == "dial" // On a congested link, open connections still work.
-	if (!responded && !withheld && !undialed) || (noLeader && !apiErr.stranded) {
+	silent := !responded && !withheld && !undialed
+	if silent || (noLeader && !apiErr.stranded) {
 		a.c.endpoint(s).discard(discardInterval)
 	}
+
 	if a.fixed {
 		return
 	}

@@ -165,7 +165,8 @@ func (f *cacheFollower) load(ctx context.Context) (err error) {
 	if err := f.checkAnonymous(ctx); err != nil {
 		return err
 	}
-	if old != nil && old.records.Len() > 0 && next.records.Len() == 0 && old.cluster != next.cluster && old.cluster != "" && next.cluster != "" {
+	emptied := old != nil && old.records.Len() > 0 && next.records.Len() == 0
+	if emptied && old.cluster != next.cluster && old.cluster != "" && next.cluster != "" {
 		return errCameBackEmpty
 	}
 	if old != nil && old.cluster == next.cluster && old.revision <= next.revision {

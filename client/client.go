@@ -153,6 +153,7 @@ func New(cfg Config) (*Client, error) {
 	if cfg.RootSite != "" && !siterules.NamePattern.MatchString(cfg.RootSite) {
 		return nil, fmt.Errorf("the root site %.80q is not the name of a site", cfg.RootSite)
 	}
+
 	if len(cfg.Addresses) == 0 {
 		cfg.Addresses = []string{DefaultAddress}
 	}
@@ -164,6 +165,7 @@ func New(cfg Config) (*Client, error) {
 		cfg.DialTimeout = DefaultDialTimeout
 	}
 	cfg.Token = strings.TrimSpace(cfg.Token)
+
 	c := &Client{token: cfg.Token, reason: cfg.Reason, timeout: cfg.Timeout, allowsForSize: allowsForSize}
 	c.given = route.Given{Addresses: slices.Clone(cfg.Addresses), TLS: hasSettings(cfg.TLS)}
 	c.rootSite.note(cfg.RootSite)
@@ -173,6 +175,7 @@ func New(cfg Config) (*Client, error) {
 	c.cluster.surveyor, c.cluster.addresses = make(chan struct{}, 1), map[string]addressCluster{}
 	c.health.rightsLost, c.health.rightsGained = cfg.OnRightsLost, cfg.OnRightsGained
 	c.health.report, c.health.problems = cfg.OnHealth, map[*follower]FollowerHealth{}
+
 	if cfg.Login != nil {
 		if cfg.Token != "" {
 			return nil, errors.New("set only one of Token and Login")
@@ -182,6 +185,7 @@ func New(cfg Config) (*Client, error) {
 		}
 		c.login = &loginState{c: c, how: *cfg.Login}
 	}
+
 	for _, a := range cfg.Addresses {
 		s, err := parseServer(c.given, a)
 		if err != nil {
@@ -190,6 +194,7 @@ func New(cfg Config) (*Client, error) {
 		c.seeds = append(c.seeds, s)
 	}
 	c.servers.Store(&c.seeds)
+
 	if cfg.HTTP == nil {
 		c.shared = &sharedConns{cfg: cfg, dialer: c.dialer, token: cfg.Token, pools: map[serverID]*multiplex.Pool{}}
 	} else {
@@ -437,8 +442,9 @@ func (c *Client) do(ctx context.Context, r request, v any) (responseInfo, error)
 // idempotent write, even if the outcome of an earlier attempt was unknown. Any other rejection says
 // nothing about earlier attempts.
 func decided(err error) bool {
-	return err == nil || errors.Is(err, command.ErrKeyReused) || errors.Is(err, command.ErrInvalidSession) || errors.Is(err, command.ErrNotJournaled) ||
-		errors.Is(err, command.ErrLockUnconfirmed)
+	rejected := errors.Is(err, command.ErrKeyReused) || errors.Is(err, command.ErrInvalidSession)
+	unconfirmed := errors.Is(err, command.ErrNotJournaled) || errors.Is(err, command.ErrLockUnconfirmed)
+	return err == nil || rejected || unconfirmed
 }
 
 // doMeta is like do, but returns only the Meta.
@@ -492,6 +498,7 @@ func (c *Client) tryAll(ctx context.Context, r request, v any) (responseInfo, er
 			ctx, cancel = context.WithTimeout(ctx, limit)
 			defer cancel()
 		}
+
 		if r.lockKey != "" {
 			if err := c.checkCluster(ctx, s, r.lockKey); err != nil {
 				return false, err
@@ -504,6 +511,7 @@ func (c *Client) tryAll(ctx context.Context, r request, v any) (responseInfo, er
 				return true, ctx.Err() // The outcome is still unknown, so the retries continue.
 			}
 		}
+
 		buf := responseBuffers.Get().(*[]byte)
 		defer responseBuffers.Put(buf)
 		began := time.Now()
@@ -514,12 +522,14 @@ func (c *Client) tryAll(ctx context.Context, r request, v any) (responseInfo, er
 		if err != nil {
 			return sent, err
 		}
+
 		if r.wait == 0 && s.conns == nil && len(r.body)+len(res.Body) <= maxRoundTripSample {
 			c.endpoint(s).noteRoundTrip(time.Since(began))
 		}
 		if cap(*buf) < cap(res.Body) && cap(res.Body) <= maxPooledResponse {
 			*buf = res.Body
 		}
+
 		meta := res.meta
 		if err := decode(res.responseInfo, res.Body, v); err != nil {
 			if meta.fromNode() { // The node may have executed the request.
@@ -527,12 +537,14 @@ func (c *Client) tryAll(ctx context.Context, r request, v any) (responseInfo, er
 			}
 			return true, foreignError(s, res.Response(), err.Error())
 		}
+
 		if r.query.Has("journaled") && meta.Journaled == "" {
 			meta.AwaitTimeout = true // Older nodes ignore the parameter and report no timeout.
 		}
 		got = responseInfo{meta: meta, next: res.next, hasTTL: res.hasTTL, history: res.history}
 		return true, nil
 	}
+
 	r.monitored = true
 	err := c.failover(ctx, r, try)
 	return got, err
@@ -549,6 +561,7 @@ func (c *Client) sendOnce(ctx context.Context, s server, r request, dog *watchdo
 	if effects != nil {
 		effects.apply(&r)
 	}
+
 	u := s.base
 	u.Path = r.path
 	u.RawQuery = string(r.query)
@@ -559,6 +572,7 @@ func (c *Client) sendOnce(ctx context.Context, s server, r request, dog *watchdo
 	if err != nil {
 		return nil, false, err
 	}
+
 	if len(r.body) > 0 {
 		req.ContentLength = int64(len(r.body))
 		req.GetBody = func() (io.ReadCloser, error) {
@@ -578,6 +592,7 @@ func (c *Client) sendOnce(ctx context.Context, s server, r request, dog *watchdo
 			return nil, false, err
 		}
 	}
+
 	for _, f := range c.headerOf(ctx, &s, &r) {
 		if f.value != "" {
 			req.Header.Set(f.name, f.value)
@@ -586,10 +601,12 @@ func (c *Client) sendOnce(ctx context.Context, s server, r request, dog *watchdo
 	if s.policy.limit > 0 || r.path == "/healthz" {
 		req.Header.Set(heartbeat.HeaderInterim, heartbeat.Interim)
 	}
+
 	res, err = c.doMonitored(s, req)
 	if err != nil {
 		return nil, wrote.Load(), withoutURL(err)
 	}
+
 	if res.StatusCode >= 300 && res.StatusCode != r.acceptStatus {
 		c.learnSite(parseMeta(s, res.Header))
 		err = readError(s, res)
@@ -602,6 +619,7 @@ func (c *Client) sendOnce(ctx context.Context, s server, r request, dog *watchdo
 		_ = res.Body.Close()
 		return nil, true, err
 	}
+
 	if effects != nil && effects.dryRun {
 		return nil, true, readPlan(s, res)
 	}

@@ -186,6 +186,7 @@ func readError(s server, res *http.Response) error {
 		Reason               command.Reason
 		Plan                 *command.Plan
 	}
+
 	if json.Unmarshal(b, &wire) != nil || wire.Message == "" || strings.Trim(wire.Error, codeLetters) != "" {
 		wire.Error, wire.Hint, wire.Local = res.Header.Get("X-Holdfast-Error"), "", false
 		wire.Message = strings.Join(strings.Fields(string(b)), " ")
@@ -198,6 +199,7 @@ func readError(s server, res *http.Response) error {
 		// code.
 		wire.Error = codeTooLarge
 	}
+
 	meta := parseMeta(s, res.Header)
 	e := &Error{
 		Address: s.address, Status: res.StatusCode,
@@ -216,6 +218,7 @@ func readError(s server, res *http.Response) error {
 	if known, ok := e.sentinel.(*command.Error); ok && e.Reason != "" {
 		e.sentinel = known.Because(e.Reason) // for command.ReasonOf
 	}
+
 	switch {
 	case res.StatusCode == http.StatusNotFound && meta.Index > 0:
 		e.notFound = &meta

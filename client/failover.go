@@ -105,6 +105,7 @@ func (c *Client) tryEach(ctx context.Context, r request, try func(server) (sent 
 	if ctx.Err() != nil {
 		return context.Cause(ctx) // Do not count this as a server's failure.
 	}
+
 	var (
 		plan      = c.newAttempts(ctx, &r)
 		unreached []Try
@@ -122,6 +123,7 @@ func (c *Client) tryEach(ctx context.Context, r request, try func(server) (sent 
 		if err == nil {
 			return nil
 		}
+
 		if ctx.Err() != nil {
 			if first && r.wait == 0 && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 				// The server may be hanging. A caller whose deadline is shorter than Config.Timeout
@@ -135,6 +137,7 @@ func (c *Client) tryEach(ctx context.Context, r request, try func(server) (sent 
 			}
 			return context.Cause(ctx)
 		}
+
 		apiErr, _ := errors.AsType[*Error](err)
 		fromNode, failed := apiErr != nil && !apiErr.foreign && !apiErr.fromProxy(), failureOf(err)
 		if fromNode && c.RootSite() != "" && r.query.Has("rev") && errors.Is(err, command.ErrCompacted) {
@@ -149,6 +152,7 @@ func (c *Client) tryEach(ctx context.Context, r request, try func(server) (sent 
 			rejection = c.preferredRefusal(rejection, apiErr)
 			continue
 		}
+
 		plan.failed(s, err)
 		switch unsafe := wrote && failed == uncertain; {
 		case unsafe && fromNode:
@@ -161,6 +165,7 @@ func (c *Client) tryEach(ctx context.Context, r request, try func(server) (sent 
 			unreached = append(unreached, Try{Address: s.address, Err: err})
 		}
 	}
+
 	if refusal, ok := rejection.(*Error); ok && refusal.local && len(unreached) > 0 {
 		refusal.unreached = &UnreachableError{Tries: unreached}
 		if r.isLogin {

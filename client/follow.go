@@ -58,12 +58,14 @@ func (c *Client) Follow(ctx context.Context, prefix string, fn func(*Listing) er
 	if q.Has("rev") || q.Has("index") {
 		return errors.New("the options AtRevision and Block cannot be used with Follow")
 	}
+
 	f := c.newFollower(prefix, q)
 	defer f.close()
 	local := slices.Clip(opts)
 	if isDefaultMode(q) {
 		local = slices.Clip(append(local, Stale()))
 	}
+
 	l, err := f.list(ctx, opts...)
 	if needsReplica(q, err) {
 		l, err = f.list(ctx, local...)
@@ -71,6 +73,7 @@ func (c *Client) Follow(ctx context.Context, prefix string, fn func(*Listing) er
 	if err != nil {
 		return err
 	}
+
 	backoff := retry.Backoff{Min: minRetryDelay, Max: maxRetryDelay}
 	var delivered uint64 // the index of the last listing that fn got
 	for {
@@ -78,6 +81,7 @@ func (c *Client) Follow(ctx context.Context, prefix string, fn func(*Listing) er
 			// Only the leader can tell a node that lags from a cluster that was rolled back.
 			err = l.Confirm(ctx)
 		}
+
 		// The delay keeps a burst of writes from causing a listing for each. An index of 0 does not block.
 		index, delay := uint64(0), minRetryDelay
 		switch {
@@ -101,6 +105,7 @@ func (c *Client) Follow(ctx context.Context, prefix string, fn func(*Listing) er
 			}
 			delivered = l.Meta.Index
 		}
+
 		if !retry.Sleep(ctx, delay) {
 			return context.Cause(ctx)
 		}
@@ -151,7 +156,10 @@ func (f *follower) list(ctx context.Context, opts ...ReadOption) (*Listing, erro
 // isRejected reports whether err says that the request itself, or its token, is invalid.
 func isRejected(err error) bool {
 	e, ok := err.(*Error) // errors.As would also match inside an UnreachableError.
-	return ok && !e.temporary() && (e.Status == http.StatusBadRequest || e.Status == http.StatusUnauthorized || e.Status == http.StatusForbidden)
+	if !ok || e.temporary() {
+		return false
+	}
+	return e.Status == http.StatusBadRequest || e.Status == http.StatusUnauthorized || e.Status == http.StatusForbidden
 }
 
 // withoutBlocking is a ReadOption that undoes Block.

@@ -149,7 +149,8 @@ func (f *follower) freshest(ctx context.Context, servers []server, own int, m Me
 	best, applied := -1, m.Applied
 	for i := range servers {
 		other, responded := <-responses[i]
-		if responded && !other.isStale() && !other.stranded && (other.KnownLeader || m.isStale()) {
+		current := responded && !other.isStale() && !other.stranded
+		if current && (other.KnownLeader || m.isStale()) {
 			return i
 		}
 		if m.isStale() && other.Applied > applied {

@@ -70,8 +70,9 @@ func policyFor(ctx context.Context, r *request) (p leavePolicy) {
 	// A node that becomes stranded wakes a stale blocking query with mayRefuse, which only a follower has a use for.
 	stale := r.query.Has("stale") || r.query.Has("max_stale")
 	p.limit, p.mayRefuse = silenceLimit, r.scope == anyServer && (r.follows || !stale || r.wait == 0)
+	followsLeader := r.follows && (r.write || r.query.Has("consistent"))
 	// A write with a wait may be committed already, and a node ends by itself the queries that need its leader.
-	p.leavesStranded = p.mayRefuse && !stale && (r.wait == 0 || (r.follows && (r.write || r.query.Has("consistent"))))
+	p.leavesStranded = p.mayRefuse && !stale && (r.wait == 0 || followsLeader)
 	p.write = r.write
 	if !r.follows {
 		return p

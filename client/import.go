@@ -230,6 +230,7 @@ func (m *importer) send(ctx context.Context, b *batch) error {
 				m.o.Progress(m.done)
 			}
 		}
+
 		var err error
 		if m.since == 0 {
 			m.readRevision(ctx, b.ends[acked].key)
@@ -244,11 +245,13 @@ func (m *importer) send(ctx context.Context, b *batch) error {
 		if err == nil && acked < len(b.ends) {
 			err = fmt.Errorf("the server acknowledged only %d of %d records, but reported no error", acked-before, len(b.ends)-before)
 		}
+
 		// Do not retry if all records are acknowledged, even after an error. Only the final summary
 		// line of the response can be missing then, in which case ImportResult.Awaited stays empty.
 		if err == nil || acked == len(b.ends) {
 			break
 		}
+
 		if acked > before {
 			backoff.Reset()
 			progress = time.Now()
@@ -256,6 +259,7 @@ func (m *importer) send(ctx context.Context, b *batch) error {
 		if mayHaveHappened(err) || errors.Is(err, command.ErrNotJournaled) {
 			unsure = len(b.ends)
 		}
+
 		stop := &ImportError{Record: m.done.Records + 1, Key: b.ends[acked].key, Unsure: uint64(max(unsure-acked, 0)), Err: trimRecordPrefix(err)}
 		if ctx.Err() != nil {
 			stop.Err = context.Cause(ctx)
@@ -265,6 +269,7 @@ func (m *importer) send(ctx context.Context, b *batch) error {
 		if !canRetryImport(err) || left <= 0 {
 			return stop
 		}
+
 		m.done.Retries++
 		delay := backoff.Next()
 		wait := min(delay/2+rand.N(delay), left)
@@ -276,6 +281,7 @@ func (m *importer) send(ctx context.Context, b *batch) error {
 			return stop
 		}
 	}
+
 	if m.since > 0 {
 		m.since = max(m.since, m.done.Index+1)
 	}

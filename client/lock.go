@@ -251,7 +251,8 @@ func (l *Lock) awaitChange(index uint64) (command.Record, Meta, error) {
 // was rejected permanently.
 func settlesLock(err error) bool {
 	apiErr, ok := err.(*Error) // errors.As would also match inside an UnreachableError.
-	return err == nil || errors.Is(err, command.ErrKeyNotFound) || (ok && apiErr.Status >= http.StatusBadRequest && !apiErr.temporary())
+	permanent := ok && apiErr.Status >= http.StatusBadRequest && !apiErr.temporary()
+	return err == nil || errors.Is(err, command.ErrKeyNotFound) || permanent
 }
 
 // reread retries a failed read of the key, and returns the last result. It gives up when the leader has

@@ -71,6 +71,7 @@ func (c *Client) tryMonotonic(ctx context.Context, s server, r *request, try fun
 	if s.stale {
 		r.query.Set("stale", "")
 	}
+
 	revisions := func() (index, applied uint64, err error) {
 		meta, err := try()
 		if missing := notFoundMeta(err); missing != nil {
@@ -78,7 +79,9 @@ func (c *Client) tryMonotonic(ctx context.Context, s server, r *request, try fun
 		} else if err != nil {
 			return 0, 0, err
 		}
-		if meta.WrongCluster && r.defaultMode && r.scope == anyServer && r.only == nil && !c.cluster.isKnown() {
+
+		mayFailOver := r.scope == anyServer && r.only == nil
+		if meta.WrongCluster && r.defaultMode && mayFailOver && !c.cluster.isKnown() {
 			if later := c.revisionElsewhere(ctx, *r, meta.Address); later > meta.Applied {
 				return 0, 0, errReplaced
 			}
@@ -91,6 +94,7 @@ func (c *Client) tryMonotonic(ctx context.Context, s server, r *request, try fun
 		c.learnSite(meta)
 		return meta.Index, meta.Applied, err
 	}
+
 	seen := c.seen.revision.Load()
 	index, applied, err := revisions()
 	if r.defaultMode && 0 < applied && applied < seen {
@@ -104,6 +108,7 @@ func (c *Client) tryMonotonic(ctx context.Context, s server, r *request, try fun
 				failed.Address, had, seen)
 		}
 	}
+
 	c.seen.note(index)
 	if r.reads {
 		c.seen.note(applied)

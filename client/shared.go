@@ -151,6 +151,7 @@ func (c *Client) fetchOnce(ctx context.Context, s server, r request, buf []byte)
 	if r.leading != nil {
 		*r.leading = nil // An earlier attempt may have left some.
 	}
+
 	plain := func() (multiplex.Answer, bool, error) {
 		res, sent, err := c.sendOnce(ctx, s, r, nil)
 		if err != nil {
@@ -163,10 +164,13 @@ func (c *Client) fetchOnce(ctx context.Context, s server, r request, buf []byte)
 		a, err := r.readResponse(res, buf)
 		return a, true, err
 	}
+
 	pool := c.shared.pool(&s, c.tokenFor(&r), c.expectedRootSite(&s))
-	if pool == nil || s.conns != nil || r.largeResponse || r.stream != nil || effectsOf(ctx, &r) != nil {
+	bulky := r.largeResponse || r.stream != nil
+	if pool == nil || s.conns != nil || bulky || effectsOf(ctx, &r) != nil {
 		return plain()
 	}
+
 	ask := multiplex.Request{Method: r.method, Target: target(r.path, r.query), Body: r.body, Room: buf}
 	for _, f := range c.headerOf(ctx, &s, &r) {
 		switch {
@@ -177,9 +181,11 @@ func (c *Client) fetchOnce(ctx context.Context, s server, r request, buf []byte)
 			return plain()
 		}
 	}
+
 	if err := c.checkAllowed(ctx, s, &r); err != nil {
 		return multiplex.Answer{}, false, err
 	}
+
 	monitor := func(pulse *heartbeat.Pulse) (context.Context, func()) {
 		m := c.startMonitor(ctx, s, pulse)
 		m.shared.Store(true)
@@ -211,7 +217,11 @@ func (r *request) readResponse(res *http.Response, buf []byte) (a multiplex.Answ
 func target(path string, query query) string {
 	escaped := path
 	for i := range len(path) {
-		if c := path[i]; (c < 'a' || c > 'z') && (c < '/' || c > '9') && (c < 'A' || c > 'Z') && c != '-' && c != '_' && c != '.' {
+		c := path[i]
+		letter := ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z')
+		digit := '0' <= c && c <= '9'
+		separator := c == '/' || c == '-' || c == '_' || c == '.'
+		if !letter && !digit && !separator {
 			escaped = (&url.URL{Path: path}).EscapedPath()
 			break
 		}

@@ -117,6 +117,7 @@ func (c *Client) Undo(ctx context.Context, prefix string, o UndoOptions) (plan c
 	if err != nil {
 		return plan, sum, err
 	}
+
 	err = c.doLong(ctx, r, func(s server, res *http.Response) error {
 		for lines := json.NewDecoder(res.Body); ; {
 			var line struct {
@@ -126,6 +127,7 @@ func (c *Client) Undo(ctx context.Context, prefix string, o UndoOptions) (plan c
 				Summary  *command.UndoSummary
 				Errors   json.RawMessage
 			}
+
 			switch err := lines.Decode(&line); {
 			case err != nil && o.DryRun:
 				return cutOffError(s, "list of differences", err)
@@ -151,6 +153,7 @@ func (c *Client) Undo(ctx context.Context, prefix string, o UndoOptions) (plan c
 			}
 		}
 	})
+
 	if old := new(Error); o.selects() && errors.As(err, &old) && (old.Reason == command.ReasonNoSelection || old.Code == command.ErrSnapshotFile.Code) {
 		old.Message, old.Hint = "this node is too old to select changes by author or range", "upgrade the node, or use a node that has been upgraded"
 	}
@@ -158,7 +161,9 @@ func (c *Client) Undo(ctx context.Context, prefix string, o UndoOptions) (plan c
 }
 
 func (o *UndoOptions) selects() bool {
-	return o.Author != "" || o.FirstRevision > 0 || o.LastRevision > 0 || !o.Since.IsZero() || !o.Until.IsZero()
+	byRevision := o.FirstRevision > 0 || o.LastRevision > 0
+	byTime := !o.Since.IsZero() || !o.Until.IsZero()
+	return o.Author != "" || byRevision || byTime
 }
 
 // asRange converts the Time, Revision or Change option to the equivalent range of changes. A

@@ -181,6 +181,7 @@ func (w *watcher) follow(ctx context.Context, s server) error {
 		// A voter holds the request while it has no leader. Leave time for other servers and for a replica.
 		limit = shareOfDeadline(ctx, 2, limit)
 	}
+
 	ctx, dog := newWatchdog(ctx, limit)
 	defer dog.stop()
 	res, _, err := w.c.send(ctx, s, w.request, dog)
@@ -193,16 +194,19 @@ func (w *watcher) follow(ctx context.Context, s server) error {
 		return err
 	}
 	defer func() { _ = res.Body.Close() }()
+
 	meta := parseMeta(s, res.Header)
 	subset := res.Header.Get("X-Holdfast-Held-Subset")
 	if subset != "" && subset != w.subset && w.edgeSite != "" && meta.Site != w.edgeSite {
 		return otherSubsetError(s)
 	}
+
 	w.follower.awaited = 0
 	dog.timer.Stop()
 	if w.leavesStale(ctx, meta) {
 		return nil
 	}
+
 	w.request.defaultMode = false     // Reconnects resume after the last event, so they need no monotonic read check.
 	if id := meta.cluster; id != "" { // Older nodes omit this header.
 		if w.cluster != "" && w.cluster != id {
@@ -211,6 +215,7 @@ func (w *watcher) follow(ctx context.Context, s server) error {
 		}
 		w.cluster = id
 	}
+
 	if !w.connected {
 		w.rules = meta.rules
 	}
@@ -223,6 +228,7 @@ func (w *watcher) follow(ctx context.Context, s server) error {
 	if meta.Held {
 		w.edgeSite = meta.Site
 	}
+
 	dog.limit = heartbeatInterval + w.c.timeout
 	dog.reset()
 	r := eventReader{r: bufio.NewReaderSize(watchedReader{res.Body, dog}, quietStreamBuffer), id: w.request.lastEventID}
@@ -235,6 +241,7 @@ func (w *watcher) follow(ctx context.Context, s server) error {
 			}
 			return dog.cause(unexpectedEOF(err))
 		}
+
 		w.noteRightsComment(r.comment)
 		if len(r.data) > 0 {
 			// Time spent in fn does not count toward the idle timeout.
@@ -245,10 +252,12 @@ func (w *watcher) follow(ctx context.Context, s server) error {
 			dog.reset()
 		}
 		w.request.lastEventID = r.id
+
 		if len(r.data) > 0 && r.r.Buffered() == 0 && !r.replaying && w.join(ctx) {
 			w.ended = errJoined
 			return nil
 		}
+
 		if w.noteStaleness(&meta, r.comment) {
 			dog.timer.Stop()
 			if w.leavesStale(ctx, meta) {
@@ -257,6 +266,7 @@ func (w *watcher) follow(ctx context.Context, s server) error {
 			checked = time.Now()
 			dog.reset()
 		}
+
 		if w.noteReplay(&r) || w.isCheckDue(time.Since(checked), len(r.data) == 0) {
 			dog.timer.Stop()
 			if err := w.checkNode(ctx, s); err != nil || w.ended != nil {

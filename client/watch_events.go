@@ -42,6 +42,7 @@ func (e *eventReader) next() error {
 	if e.r.Buffered()+len(e.data) > quietStreamBuffer/2 {
 		e.r = bufio.NewReaderSize(e.r, busyStreamBuffer) // returns e.r if it is that large already
 	}
+
 	e.name, e.data, e.isItem, e.comment = "", e.data[:0], false, ""
 	id := e.id
 	for {
@@ -55,10 +56,12 @@ func (e *eventReader) next() error {
 		if err != nil {
 			return err
 		}
+
 		if len(line) == 0 {
 			e.id = id
 			return nil
 		}
+
 		field, value, _ := bytes.Cut(line, []byte(":"))
 		value = bytes.TrimPrefix(value, []byte(" "))
 		switch string(field) {

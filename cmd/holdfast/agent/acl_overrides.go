@@ -70,9 +70,10 @@ func (r *nodeRun) tokenRecords(v command.View, hash string) (acl.Records, error)
 
 // refreshOverrides keeps revocations working while a member cannot apply entries. It returns when the run ends.
 func (r *nodeRun) refreshOverrides() {
+	isStuck := func() bool { return r.node.CannotApply() || r.node.RefusedBecause() != "" }
 	retry.Every(r.ctx, overridesPeriod, func() {
 		// While ACLs are off, such a member must still learn that they have been turned on.
-		if r.checksTokens.Load() || r.node.CannotApply() || r.node.RefusedBecause() != "" || r.recovery.overrides.Lost() || r.recovery.overrides.Incomplete() {
+		if r.checksTokens.Load() || isStuck() || r.recovery.overrides.Lost() || r.recovery.overrides.Incomplete() {
 			r.recovery.overrides.Refresh(r.ctx, tokenMember{r})
 		}
 	})

@@ -26,6 +26,7 @@ func storeMetrics(disk *disk.Disk, state *store.State, logs *raftlog.Logs, tr *t
 	is := func(state command.DiskState) http.Metric {
 		return diskStateMetric(state, func() command.DiskState { return disk.Look().State })
 	}
+
 	copies := func(name, help string, counter bool, value func(transport.CopyCount) float64) []http.Metric {
 		return []http.Metric{
 			{
@@ -42,6 +43,7 @@ func storeMetrics(disk *disk.Disk, state *store.State, logs *raftlog.Logs, tr *t
 			},
 		}
 	}
+
 	return slices.Concat([]http.Metric{
 		stat("keys", "Number of keys in the store.", false, func(s store.StateStats) float64 { return float64(s.Keys) }),
 		{

@@ -171,7 +171,8 @@ func (a *nodeInfo) Check(peer command.Hello) error {
 			return err
 		}
 	}
-	if a.self.Role == command.RoleLearner && peer.ClusterID != "" && peer.ClusterID == a.identity.ClusterID && peer.Starts > 0 && !peer.MayOnlyLearn {
+	mayBeVoter := peer.Starts > 0 && !peer.MayOnlyLearn
+	if a.self.Role == command.RoleLearner && peer.ClusterID != "" && peer.ClusterID == a.identity.ClusterID && mayBeVoter {
 		a.met.add(peer.RaftAddr)
 	}
 	return nil

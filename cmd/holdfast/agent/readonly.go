@@ -232,7 +232,9 @@ func (r *readOnlyRun) identify() error {
 // mayServeReadOnly reports whether id is that of a member that has data, and that is not
 // becoming a voter by a site promotion.
 func mayServeReadOnly(id datadir.Identity) bool {
-	return !id.Edge && id.Format <= datadir.ACLFormat && id.ClusterID != "" && !id.Promoted && id.Promotion == nil && !id.Emptied
+	hasData := id.ClusterID != "" && !id.Emptied
+	promoting := id.Promoted || id.Promotion != nil
+	return !id.Edge && id.Format <= datadir.ACLFormat && hasData && !promoting
 }
 
 // unusableStartsLimit is the number of starts in a row that may fail with a disk error although a test

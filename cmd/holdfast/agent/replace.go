@@ -135,6 +135,7 @@ func (r *readOnlyRun) fetch(dir string, maxDelta int64) (epoch uint64, err error
 		return 0, err
 	}
 	defer func() { err = errors.Join(err, fresh.Close()) }()
+
 	var source string
 	transfer := func() (err error) {
 		if source, err = r.findSource(); err != nil {
@@ -160,17 +161,20 @@ func (r *readOnlyRun) fetch(dir string, maxDelta int64) (epoch uint64, err error
 		}
 		isUsable = func(error) bool { return fresh.Err() == nil && r.refusals[source] < 2 }
 	}
+
 	if err := r.keepTrying(transfer, isUsable); err != nil {
 		return 0, err
 	}
 	if maxDelta > 0 && r.mayHaveLostEntries(fresh) {
 		return 0, errors.New("the cluster may have lost entries that this learner has applied")
 	}
+
 	head := fresh.Head()
 	if own := r.info.Hello(); head.Cluster.ID != own.ClusterID || head.Cluster.Epoch < own.Epoch {
 		r.refusals[source]++
 		return 0, fmt.Errorf("%s has not caught up with epoch %d of this cluster", source, own.Epoch)
 	}
+
 	// If the lost changes do not fit or the link breaks, the new copy is kept, so that it is not downloaded again.
 	save := func() (err error) {
 		if source == "" {
@@ -183,6 +187,7 @@ func (r *readOnlyRun) fetch(dir string, maxDelta int64) (epoch uint64, err error
 		}
 		return err
 	}
+
 	if r.state == nil {
 		r.startup.keepState()
 	} else if err := r.keepTrying(save, func(err error) bool { return source == "" || isDiskFull(err) }); errors.Is(err, command.ErrCorrupt) {
@@ -191,12 +196,14 @@ func (r *readOnlyRun) fetch(dir string, maxDelta int64) (epoch uint64, err error
 	} else if err != nil {
 		return 0, err
 	}
+
 	// The copy predates the command.KeptMode that saveLost may have caused.
 	if r.state != nil && (command.Restrictions{Mode: aclModeOf(r.state)}).StricterMode(aclModeOf(fresh)) {
 		if err := r.keepTrying(transfer, isUsable); err != nil {
 			return 0, err
 		}
 	}
+
 	_, proposed := fresh.Stamp()
 	fresh.RecordFresh(proposed) // so that it is served even if the link fails again now
 	return head.Cluster.Epoch, fresh.Err()

@@ -379,7 +379,8 @@ func (r *nodeRun) fatalToMember(err error) error {
 func (r *nodeRun) notePredecessor(err error) error {
 	id := r.info.identity
 	refusal, ok := errors.AsType[*transport.RefusedError](err)
-	if !ok || !r.cfg.Strict || !errors.Is(err, command.ErrWrongCluster) || id.ClusterID == "" || id.Starts > 0 {
+	wrongCluster := ok && errors.Is(err, command.ErrWrongCluster)
+	if !wrongCluster || !r.cfg.Strict || id.ClusterID == "" || id.Starts > 0 {
 		return err
 	}
 	if r.dir == nil && r.openDir() != nil {
@@ -646,6 +647,7 @@ func openState(cfg Config, steps *startup, dir *datadir.Dir, logs *raftlog.Logs,
 		err = steps.step("open the state", func() (err error) { state, err = store.OpenState(sc); return err })
 		return state, err
 	}
+
 	state, err := open()
 	if !errors.Is(err, command.ErrCorrupt) {
 		if remedy := disk.Remedy(err); remedy != "" {
@@ -655,9 +657,11 @@ func openState(cfg Config, steps *startup, dir *datadir.Dir, logs *raftlog.Logs,
 		}
 		return state, err
 	}
+
 	if cfg.Role == command.RoleLearner && mayServeReadOnly(dir.Identity()) && !logHoldsState(logs, store.MarkedIndex(dir.Path())) {
 		return nil, problem.New("move the data directory away to join as a new member"+command.KeepDataDir, "the state in %s is corrupt: %w", cfg.DataDir, err)
 	}
+
 	refusal := func(why error) error {
 		return problem.New("start another member and list its address in --join, or move the data directory away to join as a new member"+command.KeepDataDir,
 			"the state in %s is corrupt: %w; it cannot be repaired from another member: %w", cfg.DataDir, err, why)
@@ -673,6 +677,7 @@ func openState(cfg Config, steps *startup, dir *datadir.Dir, logs *raftlog.Logs,
 			return nil, refusal(ferr)
 		}
 	}
+
 	kept, aerr := dir.SetStateAside()
 	if aerr != nil {
 		return nil, aerr

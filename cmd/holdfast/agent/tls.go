@@ -97,6 +97,7 @@ func (r *nodeRun) obtainCertificate() error {
 	if !cfg.on() {
 		return nil
 	}
+
 	dir := r.certificatesDir()
 	c := &certificates{
 		changed:       make(chan struct{}, 1),
@@ -110,6 +111,7 @@ func (r *nodeRun) obtainCertificate() error {
 	c.required.Store(err == nil)
 	// A cluster with initial settings requires TLS even if it restarts before it has recorded that.
 	c.joinedWithTLS = c.joinedWithTLS || r.cfg.ACL.Initial != nil
+
 	keep := pki.Config{
 		ID: r.info.self.ID, Name: r.cfg.Node, Site: r.cfg.Site, Role: r.cfg.Role, Hosts: hostNames(r.cfg), ServesHTTPS: r.cfg.HTTPS != "",
 		Secret: cfg.Secret, SecretFile: cfg.SecretFile, Token: cfg.JoinToken, KeptFile: filepath.Join(dir, "node.pem"),
@@ -126,12 +128,14 @@ func (r *nodeRun) obtainCertificate() error {
 		_ = pki.EraseKeyCopy(dir) // the next start tries again
 	}
 	c.keeper = pki.New(keep)
+
 	if info, err := os.Stat(cfg.SecretFile); err == nil && pki.SecretExposed(info) {
 		c.log.Warn("other users on this host can read the cluster secret; restrict the file with chmod 600", "file", cfg.SecretFile)
 	}
 	if r.cfg.Role == command.RoleEdge && cfg.HasSecret() {
 		c.log.Warn(secretAtEdgeWarning)
 	}
+
 	for logged := ""; ; {
 		err := c.begin(r.ctx, keep.HasData)
 		if err == nil {
@@ -140,13 +144,16 @@ func (r *nodeRun) obtainCertificate() error {
 		if r.ctx.Err() != nil {
 			return errStopped
 		}
+
 		// A node with data serves it even if its stored certificate is lost or cannot be replaced, and
 		// if the files that it was given are unusable, unless it would then fall back to plaintext.
 		local := cfg.Mode == TLSFiles || cfg.HasSecret()
-		if (local && (!keep.HasData || c.plainAllowed())) || (!local && pki.IsRejected(err) && !keep.HasData) {
+		failsLocally := local && (!keep.HasData || c.plainAllowed())
+		rejected := !local && pki.IsRejected(err)
+		if failsLocally || (rejected && !keep.HasData) {
 			return r.noCertificate(err)
 		}
-		if !local && pki.IsRejected(err) && pki.NeverEnrolled(dir) {
+		if rejected && pki.NeverEnrolled(dir) {
 			c.missing = r.noCertificate(err)
 		}
 		if keep.HasData || (!c.joinedWithTLS && !c.required.Load()) {
@@ -155,6 +162,7 @@ func (r *nodeRun) obtainCertificate() error {
 			r.log.Warn("cannot get a certificate yet; continuing without one", "because", err)
 			break
 		}
+
 		if text := err.Error(); text != logged {
 			logged = text
 			r.log.Warn("cannot get a certificate yet; retrying", "because", err)
@@ -166,6 +174,7 @@ func (r *nodeRun) obtainCertificate() error {
 			return errStopped
 		}
 	}
+
 	r.certificates = c
 	r.info.certificates.Store(c)
 	r.background.Go(func() { c.keeper.Run(r.ctx) })
@@ -374,7 +383,9 @@ func (c *certificates) state() command.TLSState {
 // because repairing the link would not be enough. c may be nil.
 func (c *certificates) explain(degraded string) string {
 	switch {
-	case degraded == "" || c == nil || c.keeper.Check() == nil || (!c.present() && c.plainAllowed()):
+	case degraded == "" || c == nil || c.keeper.Check() == nil:
+		return degraded
+	case !c.present() && c.plainAllowed():
 		return degraded
 	case !c.present():
 		return "this node has no certificate, so other nodes reject it; " + degraded
@@ -410,6 +421,7 @@ func (r *nodeRun) syncTLSSetting() {
 	if c != nil {
 		changed = c.changed
 	}
+
 	for retry.SleepOr(r.ctx, tlsSyncPeriod, changed) {
 		setting, at := r.info.tlsSetting()
 		if c != nil {
@@ -417,6 +429,7 @@ func (r *nodeRun) syncTLSSetting() {
 				had = has
 				r.transport.Drop(func(end transport.Endpoint) bool { return !end.Encrypted })
 			}
+
 			if now := c.caFingerprints(); !slices.Equal(now, authorities) {
 				if len(authorities) > 0 && !slices.ContainsFunc(authorities, func(a string) bool { return slices.Contains(now, a) }) {
 					r.node.NoteSecretReplaced()
@@ -424,6 +437,7 @@ func (r *nodeRun) syncTLSSetting() {
 				}
 				authorities = now
 			}
+
 			if required := setting == command.TLSRequired; setting != "" && required != c.required.Load() {
 				if err := c.setRequired(required); err != nil {
 					c.log.Warn("cannot record whether TLS between nodes is required", "error", err)
@@ -436,6 +450,7 @@ func (r *nodeRun) syncTLSSetting() {
 				c.log.Info(message, "refused", required)
 			}
 		}
+
 		if next := r.nextTLSSetting(setting); next == setting || r.node.Status().State != "Leader" {
 			edges = plainEdgeWait{}
 		} else if next != command.TLSRequired || edges.isOver(r) {

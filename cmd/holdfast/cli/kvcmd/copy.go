@@ -121,10 +121,12 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 	case !o.Recurse && strings.HasSuffix(to, "/"):
 		to = strings.TrimPrefix(to+path.Base(from), "/")
 	}
+
 	c, err := f.conn.Open()
 	if err != nil {
 		return err
 	}
+
 	plan, err := client.DryRun(cmd.Context(), func(ctx context.Context) error {
 		_, _, err := f.run(c, ctx, from, to, o)
 		return err
@@ -139,11 +141,13 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 	if isDryRun(cmd) {
 		return reportDryRun(cmd, f.conn, plan)
 	}
+
 	permanent := review.Allowed(cmd).With(plan.Kinds()...).Has(command.EffectLifetime)
 	o.Strict = cliutil.MustConfirm(cmd, permanent)
 	if o.Recurse {
 		consistency.WarnOfUnfinishedSource(cmd, c, from)
 	}
+
 	progress := cliutil.NewProgress(cmd.ErrOrStderr())
 	o.Progress = func(r client.CopyResult) {
 		progress.Show(cliutil.ProgressState{Records: r.Keys, Bytes: r.Bytes, Done: int64(r.Keys), Total: int64(r.Total)})
@@ -155,6 +159,7 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 	} else if err != nil {
 		return f.explain(err, res)
 	}
+
 	if res.MaybeEphemeral != "" && !permanent {
 		cliutil.Warner(cmd)(fmt.Sprintf("keys such as %q may end with a session that this node does not know, but their copies are permanent",
 			res.MaybeEphemeral))
@@ -165,10 +170,12 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 	if !f.empties {
 		warnOfLocks(cmd, c, from, o.Recurse, "locks are not copied")
 	}
+
 	f.waits.Partial = o.Recurse
 	if err := f.waits.CheckWrite(meta); err != nil {
 		return err
 	}
+
 	what := fmt.Sprintf("%s %s to %s", f.done, from, to)
 	if o.Recurse {
 		what = fmt.Sprintf("%s %s from %q to %q", f.done, units.Plural(res.Keys-res.Ephemeral, "key"), from, to)

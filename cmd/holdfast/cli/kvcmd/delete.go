@@ -56,6 +56,7 @@ KEY ("") matches every key, and also requires --all.`,
 			if recurse && strings.Trim(args[0], "/") == "" && !all {
 				return problem.New("add --all if you intend to delete every key", "the prefix %q matches every key in the store", args[0])
 			}
+
 			c, err := conn.Open()
 			if err != nil {
 				return err
@@ -63,9 +64,11 @@ KEY ("") matches every key, and also requires --all.`,
 			if recurse {
 				return deleteTree(cmd, conn, c, waits, args[0], opts)
 			}
+
 			if conditional {
 				opts = append(opts, client.CAS(cas))
 			}
+
 			old, _, absent := c.Get(cmd.Context(), args[0], client.Consistent())
 			var plan command.Plan
 			// Deleting one key has no effect unless the key is locked.
@@ -77,6 +80,7 @@ KEY ("") matches every key, and also requires --all.`,
 					return err
 				}
 			}
+
 			ctx, err := review.Confirm(cmd, plan, "")
 			if err != nil {
 				return err
@@ -84,6 +88,7 @@ KEY ("") matches every key, and also requires --all.`,
 			if isDryRun(cmd) {
 				return reportDryRun(cmd, conn, plan)
 			}
+
 			ok, meta, err := c.Delete(ctx, args[0], opts...)
 			if err == nil && ok {
 				err = waits.CheckWrite(meta)
@@ -91,6 +96,7 @@ KEY ("") matches every key, and also requires --all.`,
 			if err != nil {
 				return err
 			}
+
 			if !ok {
 				return reportMismatch(cmd, conn, c, args[0], cas, meta)
 			}
@@ -100,6 +106,7 @@ KEY ("") matches every key, and also requires --all.`,
 			return reportWrite(cmd, conn, fmt.Sprintf("deleted %s", args[0]), meta)
 		},
 	}
+
 	conn.Add(cmd)
 	conn.AddReason(cmd)
 	waits.Add(cmd)

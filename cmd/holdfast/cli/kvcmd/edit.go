@@ -126,9 +126,11 @@ func (e *keyEdit) editAndWrite(editor string, opts []client.WriteOption) (keep b
 		return true, problem.New("look for your text in "+filepath.Dir(e.file),
 			"%s was not changed, because the edited file cannot be read: %w", e.base.Key, err)
 	}
+
 	// Ctrl-C in the editor has cancelled the command's context, but was not meant for this process.
 	ctx, stop := signal.NotifyContext(context.WithoutCancel(e.cmd.Context()), cliutil.StopSignals()...)
 	defer stop()
+
 	value := e.valueOf(saved)
 	unchanged := bytes.Equal(value, e.base.Value)
 	switch {
@@ -147,6 +149,7 @@ func (e *keyEdit) editAndWrite(editor string, opts []client.WriteOption) (keep b
 	case len(bytes.TrimSpace(value)) == 0 && !e.raw:
 		return false, problem.New("add --raw to store an empty value, or use holdfast kv delete", "%s was not changed, because the file is empty", e.base.Key)
 	}
+
 	meta, err := e.write(ctx, value, opts)
 	if err != nil {
 		// The suggested command reads the file as it is. Shortening it cannot damage the text.

@@ -51,6 +51,7 @@ contains only the keys that the token can read, and is marked as partial.`,
 			if format != "json" && format != "ndjson" {
 				return problem.New("use json or ndjson", "unknown --format %q", format)
 			}
+
 			c, opts, err := reads.Open(cmd, &conn)
 			if err != nil {
 				return err
@@ -58,6 +59,7 @@ contains only the keys that the token can read, and is marked as partial.`,
 			if partial {
 				opts = append(opts, client.Partial())
 			}
+
 			toFile := output != "" && output != "-"
 			if conn.JSON && !toFile {
 				return problem.New("remove --json, or specify a file with --output", "the --json summary and the export cannot both go to standard output")
@@ -69,6 +71,7 @@ contains only the keys that the token can read, and is marked as partial.`,
 			if err := cliutil.CheckReplaceable(output); err != nil {
 				return err
 			}
+
 			incomplete, err := omitsKeys(cmd, c, reads, prefix)
 			if err != nil {
 				return err
@@ -76,6 +79,7 @@ contains only the keys that the token can read, and is marked as partial.`,
 			incomplete = incomplete || consistency.WarnOfMirrorGaps(cmd, consistency.FindMirrorGaps(cmd.Context(), conn, c, prefix, ""), prefix)
 			mode := exportedMode(cmd, conn, c)
 			mark := markOf(cmd, c, prefix, mode)
+
 			p := cliutil.NewProgress(cmd.ErrOrStderr())
 			if !toFile && cliutil.IsTerminal(cmd.OutOrStdout()) {
 				p = cliutil.NewProgress(io.Discard) // the records on the terminal show the progress
@@ -84,6 +88,7 @@ contains only the keys that the token can read, and is marked as partial.`,
 				seen cliutil.ProgressState
 				meta client.Meta
 			)
+
 			write := func(w io.Writer) error {
 				var contents kvexport.Contents
 				unwritten := mark
@@ -106,6 +111,7 @@ contains only the keys that the token can read, and is marked as partial.`,
 					if err != nil || !cliutil.ReplacesContents(output) {
 						return err
 					}
+
 					p.Clear()
 					next := command.BulkSource{Cluster: meta.ClusterID(), Prefix: strings.TrimLeft(prefix, "/"), Partial: incomplete}
 					if !cmd.Flags().Changed("rev") {
@@ -114,11 +120,13 @@ contains only the keys that the token can read, and is marked as partial.`,
 					return reviewReplacedExport(cmd, c, output, next, contents)
 				})
 			}
+
 			messages, err := cliutil.WriteOutput(cmd, cmp.Or(output, "-"), write)
 			p.Clear()
 			if err != nil {
 				return err
 			}
+
 			reads.Report(cmd.ErrOrStderr(), meta)
 			if partial { // otherwise the node rejects an incomplete export
 				consistency.WarnIfTokenMissing(cmd, conn, c, prefix)
@@ -132,6 +140,7 @@ contains only the keys that the token can read, and is marked as partial.`,
 			if seen.Records == 0 && prefix != "" {
 				cliutil.Warner(cmd)(fmt.Sprintf("found no key that begins with %q; check the prefix", prefix))
 			}
+
 			if !toFile {
 				return nil
 			}
@@ -140,6 +149,7 @@ contains only the keys that the token can read, and is marked as partial.`,
 				units.Plural(seen.Records, "record"), units.Bytes(seen.Bytes), meta.Index, output, units.Span(p.Elapsed()))
 		},
 	}
+
 	conn.Add(cmd)
 	reads.Add(cmd)
 	reads.AddRev(cmd)

@@ -43,6 +43,7 @@ To read other keys as of one of the changes, pass its index to "holdfast kv get
 			if span.Limit < 1 {
 				return problem.New("use 1 or more", "--limit %d is not a positive number", span.Limit)
 			}
+
 			c, opts, err := reads.Open(cmd, &conn)
 			if err != nil {
 				return err
@@ -51,11 +52,13 @@ To read other keys as of one of the changes, pass its index to "holdfast kv get
 			if err != nil {
 				return err
 			}
+
 			changes, meta, err := c.History(cmd.Context(), args[0], span, opts...)
 			if err != nil && !errors.Is(err, command.ErrKeyNotFound) {
 				return err
 			}
 			reads.Report(cmd.ErrOrStderr(), meta)
+
 			changes, note := continueInBackup(cmd.Context(), c, args[0], span, changes, meta.Oldest, opts)
 			if note != "" {
 				defer fmt.Fprintln(cmd.ErrOrStderr(), "note:", cliutil.Printable(note))
@@ -67,6 +70,7 @@ To read other keys as of one of the changes, pass its index to "holdfast kv get
 				}
 				return problem.New("list the existing keys with holdfast kv list PREFIX", "%w", cliutil.Reword(text, err))
 			}
+
 			changes = slices.DeleteFunc(changes, func(ch client.Change) bool { return !ch.Time.IsZero() && ch.Time.Before(since) })
 			list := make([]display.Change, len(changes))
 			for i, ch := range changes {
@@ -79,6 +83,7 @@ To read other keys as of one of the changes, pass its index to "holdfast kv get
 			return display.WideTable(cmd, &conn, list, historyRows(changes), 0)
 		},
 	}
+
 	conn.Add(cmd)
 	reads.Add(cmd)
 	cmd.Flags().Uint64Var(&span.From, "from", 0, "first revision to list")

@@ -64,6 +64,7 @@ func continueInBackup(
 	var notes []string
 	addNote := func(format string, args ...any) { notes = append(notes, fmt.Sprintf(format, args...)) }
 	inBackup := append(slices.Clip(opts), client.InBackup())
+
 	// Each round adds the interval that precedes the revision start, which the options in source can read.
 	start, source := oldest, opts
 	want := client.Span{From: span.From, To: min(cmp.Or(span.To, oldest), oldest), Limit: span.Limit}
@@ -78,6 +79,7 @@ func continueInBackup(
 			want.From, want.To = 0, failed.Next
 			older, meta, err = c.History(ctx, key, want, inBackup...)
 		}
+
 		// A gap or a full restore can change the key without a record of that change.
 		unrecorded := (gap || !first) && start <= cmp.Or(span.To, start)
 		var after []client.Change
@@ -95,6 +97,7 @@ func continueInBackup(
 				start)
 			break
 		}
+
 		switch ch, changed := netChange(key, start, older, after); {
 		case !unrecorded || !changed:
 		case !gap:
@@ -104,9 +107,11 @@ func continueInBackup(
 			older = slices.Insert(older, 0, ch)
 			addNote("the %s at revision %d happened at an unknown point in that gap", ch.Op, start)
 		}
+
 		changes = slices.DeleteFunc(joinChanges(changes, older), func(ch client.Change) bool { return ch.Index < span.From })
 		start, source, want = meta.Oldest, inBackup, client.Span{To: meta.Oldest - 1, Limit: span.Limit}
 	}
+
 	if len(changes) >= span.Limit {
 		changes = changes[:span.Limit]
 		addNote("the list ends at --limit %d, so older changes may be missing", span.Limit)

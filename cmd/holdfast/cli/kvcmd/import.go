@@ -81,6 +81,7 @@ session.
 			if prefix != "" && !strings.HasSuffix(prefix, "/") {
 				fmt.Fprintf(cmd.ErrOrStderr(), "note: --prefix does not end with a slash, so a key such as app/a becomes %q\n", prefix+"app/a")
 			}
+
 			path := cmp.Or(strings.TrimPrefix(strings.Join(args, ""), "@"), "-")
 			in, err := cliutil.OpenSource(cmd, path)
 			if err != nil {
@@ -91,6 +92,7 @@ session.
 			if err != nil {
 				return err
 			}
+
 			check := importCheck{cmd: cmd, c: c, prefix: prefix}
 			plan, err := check.plan(in)
 			if err != nil {
@@ -103,9 +105,11 @@ session.
 			if isDryRun(cmd) {
 				return reportDryRun(cmd, conn, plan)
 			}
+
 			// Without a plan, the node checks TTLs and locks while it writes.
 			allowed := review.Allowed(cmd)
 			reviewed := (!check.streams && plan.Unchecked == "") || (allowed.Has(command.EffectLifetime) && allowed.Has(command.EffectBreakLock))
+
 			recorded := &keyfile.HeadRecorder{Reader: in}
 			counted := &countingReader{r: recorded}
 			p := cliutil.NewProgress(cmd.ErrOrStderr())
@@ -114,6 +118,7 @@ session.
 				return cliutil.ProgressState{Records: last.Records, Bytes: last.Bytes, Done: counted.n.Load(), Total: in.Size, Waiting: waiting}
 			}
 			p.Show(state(""))
+
 			warned := false
 			var undo undohint.Hint
 			if !conn.JSON && !check.skipped {
@@ -136,6 +141,7 @@ session.
 				},
 			})
 			p.Clear()
+
 			if check.skipped && done.Records > 0 {
 				cliutil.Warner(cmd)("could not check the effects of the import, because no node responded at its start")
 			}
@@ -146,6 +152,7 @@ session.
 			if err != nil && !errors.Is(err, kvexport.ErrTruncated) { // which is an effect
 				return stoppedImport(err, done)
 			}
+
 			undo.Print(cmd, c, undo.Extent.Shared, done.Index)
 			if check.change.Source.Partial {
 				fmt.Fprintln(cmd.ErrOrStderr(), "note: the export is marked as partial, so its source has keys that were not imported")
@@ -159,6 +166,7 @@ session.
 					return err
 				}
 			}
+
 			report := importReport{
 				Records: done.Records - done.Ephemeral,
 				Bytes:   done.Bytes,
@@ -175,6 +183,7 @@ session.
 				units.Bytes(uint64(float64(done.Bytes)/max(report.Seconds, 0.001))), done.Index, retries)
 		},
 	}
+
 	conn.Add(cmd)
 	conn.AddReason(cmd)
 	waits.Add(cmd)

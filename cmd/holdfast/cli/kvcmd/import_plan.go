@@ -41,11 +41,13 @@ func (k *importCheck) plan(in *cliutil.Source) (command.Plan, error) {
 		ctx, cancel = context.WithTimeout(ctx, cliutil.LookupTimeout)
 		defer cancel()
 	}
+
 	plan, err := k.c.PlanKeys(ctx, k.change)
 	k.skipped = err != nil && !cliutil.IsUnreadable(err)
 	if k.skipped && mayStop { // Otherwise the import retries until --timeout.
 		return plan, err
 	}
+
 	if mayStop || plan.Enforced {
 		if err := in.Spool(k.cmd); err != nil {
 			return plan, err
@@ -54,17 +56,20 @@ func (k *importCheck) plan(in *cliutil.Source) (command.Plan, error) {
 	if err := k.checkSchemas(in); err != nil {
 		return plan, err
 	}
+
 	k.change.Source = sourceOf(in)
 	if from := k.change.Source.Root; from != "" && cliutil.AllSet(k.cmd, "allow-foreign") {
 		if root, err := origin.TokenRoot(k.cmd.Context(), k.c); err == nil && root != from { // The released flag accepts the readers of another root.
 			review.AddFlags(k.cmd, review.Released{"allow-foreign": {command.EffectExpose}})
 		}
 	}
+
 	// Strict mode lets an export revert later writes, so it refuses this kind only for an unfit file.
 	overwrite := review.Released{"force": {command.EffectOverwrite}}
 	if cliutil.AllSet(k.cmd, "force") {
 		review.AddFlags(k.cmd, overwrite)
 	}
+
 	k.streams = in.File() == nil || k.skipped
 	if k.streams {
 		buffered := bufio.NewReader(in.Reader)
@@ -72,11 +77,13 @@ func (k *importCheck) plan(in *cliutil.Source) (command.Plan, error) {
 		in.Reader = buffered
 		return plan, nil
 	}
+
 	plan, unfit, err := kvexport.PlanImport(k.cmd.Context(), k.c, io.NewSectionReader(in.File(), 0, math.MaxInt64), k.change)
 	if unfit {
 		review.AddFlags(k.cmd, overwrite)
 	}
-	if err != nil && !isDryRun(k.cmd) && (cliutil.IsUnreadable(err) || (!mayStop && !plan.Enforced)) { // The import says how far it gets.
+	advisory := !mayStop && !plan.Enforced
+	if err != nil && !isDryRun(k.cmd) && (cliutil.IsUnreadable(err) || advisory) { // The import says how far it gets.
 		plan.Unchecked, err = err.Error(), nil
 	}
 	return plan, err

@@ -60,6 +60,7 @@ too short.`,
 			if separator != "" && !keys {
 				return problem.New("add --keys, or remove --separator", "--separator only applies to --keys")
 			}
+
 			c, opts, err := reads.Open(cmd, &conn)
 			if err != nil {
 				return err
@@ -67,6 +68,7 @@ too short.`,
 			if opts, err = reads.ResolveAt(cmd, c, opts); err != nil {
 				return err
 			}
+
 			if keys {
 				return printKeys(cmd, conn, c, reads, args[0], separator, false, opts)
 			}
@@ -78,6 +80,7 @@ too short.`,
 					return nil
 				})
 			}
+
 			rec, meta, err := c.Get(cmd.Context(), args[0], opts...)
 			if errors.Is(err, command.ErrCompacted) {
 				if old, failed := getFromBackup(cmd.Context(), c, args[0], reads.Rev); failed == nil || errors.Is(failed, command.ErrKeyNotFound) {
@@ -89,6 +92,7 @@ too short.`,
 			if err != nil && !errors.Is(err, command.ErrKeyNotFound) {
 				return err
 			}
+
 			reads.Report(cmd.ErrOrStderr(), meta)
 			switch w := cliutil.DataOutput(cmd); {
 			case err != nil && reads.Rev > 0:
@@ -108,6 +112,7 @@ too short.`,
 			}
 		},
 	}
+
 	conn.Add(cmd)
 	reads.Add(cmd)
 	reads.AddRev(cmd)
@@ -207,6 +212,7 @@ func printKeys(
 		_, err = fmt.Fprintln(cmd.OutOrStdout(), n)
 		return err
 	}
+
 	keys, meta, err := c.Keys(cmd.Context(), prefix, separator, opts...)
 	if errors.Is(err, command.ErrCompacted) && reads.Rev > 0 {
 		keys, meta, err = keysFromBackup(cmd.Context(), c, prefix, separator, reads.Rev, err)
@@ -214,11 +220,13 @@ func printKeys(
 	if err != nil {
 		return err
 	}
+
 	reads.Report(cmd.ErrOrStderr(), meta)
 	consistency.WarnOfPartialMirror(cmd, conn, c, prefix, meta)
 	if len(keys) == 0 {
 		consistency.WarnIfTokenMissing(cmd, conn, c, prefix)
 	}
+
 	if count {
 		_, err := fmt.Fprintln(cmd.OutOrStdout(), len(keys))
 		return err
@@ -293,10 +301,12 @@ that the key had.`,
 			if err != nil {
 				return err
 			}
+
 			c, err := conn.Open()
 			if err != nil {
 				return err
 			}
+
 			if siterules.HasSitePlaceholder(args[0]) {
 				cliutil.Warner(cmd)("{site} is stored literally in the name of a key; to reach a site, write its name instead")
 			}
@@ -304,6 +314,7 @@ that the key had.`,
 			if cmd.Flags().Changed("cas") {
 				opts = append(opts, client.CAS(cas))
 			}
+
 			ok, meta, err := c.Put(cmd.Context(), args[0], value, opts...)
 			if err == nil && ok {
 				err = waits.CheckWrite(meta)
@@ -317,6 +328,7 @@ that the key had.`,
 			return reportWrite(cmd, conn, fmt.Sprintf("set %s", args[0]), meta)
 		},
 	}
+
 	conn.Add(cmd)
 	conn.AddReason(cmd)
 	waits.Add(cmd)

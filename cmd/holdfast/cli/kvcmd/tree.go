@@ -50,6 +50,7 @@ separated by slashes.`,
 			if depth == 0 && cmd.Flags().Changed("depth") {
 				return problem.New("use 1 or more, or omit --depth to show all levels", "--depth 0 would show nothing")
 			}
+
 			c, opts, err := reads.Open(cmd, &conn)
 			if err != nil {
 				return err
@@ -59,6 +60,7 @@ separated by slashes.`,
 				prefix = ""
 			}
 			root := &keyTree{Name: prefix[:strings.LastIndex(prefix, "/")+1]}
+
 			var (
 				records []command.Record
 				keys    []string
@@ -72,17 +74,20 @@ separated by slashes.`,
 			if err != nil {
 				return err
 			}
+
 			for _, r := range records {
 				root.add(r.Key, r.Value, depth)
 			}
 			for _, key := range keys {
 				root.add(key, nil, depth)
 			}
+
 			reads.Report(cmd.ErrOrStderr(), meta)
 			consistency.WarnOfPartialMirror(cmd, conn, c, prefix, meta)
 			if root.Keys == 0 {
 				consistency.WarnIfTokenMissing(cmd, conn, c, prefix)
 			}
+
 			if conn.JSON {
 				return cliutil.WriteJSON(cmd.OutOrStdout(), root)
 			}
@@ -93,6 +98,7 @@ separated by slashes.`,
 			})
 		},
 	}
+
 	conn.Add(cmd)
 	reads.Add(cmd)
 	reads.AddRev(cmd)

@@ -60,6 +60,7 @@ but --journaled or --await was not satisfied.`,
 			if err != nil {
 				return err
 			}
+
 			file, err := cliutil.ReadInput(cmd, args[0])
 			if err != nil {
 				return err
@@ -68,6 +69,7 @@ but --journaled or --await was not satisfied.`,
 			if err != nil {
 				return keyfile.WrongFile(err, args[0], file)
 			}
+
 			c, err := conn.Open()
 			if err != nil {
 				return err
@@ -76,6 +78,7 @@ but --journaled or --await was not satisfied.`,
 			if err != nil {
 				return err
 			}
+
 			res, meta, err := c.Txn(ctx, ops, opts...)
 			if err == nil && res.OK {
 				err = waits.CheckWrite(meta)
@@ -83,10 +86,12 @@ but --journaled or --await was not satisfied.`,
 			if err != nil {
 				return err
 			}
+
 			consistency.WarnIfFiltered(cmd.ErrOrStderr(), meta)
 			return reportTxn(cmd, conn, ops, res, meta)
 		},
 	}
+
 	conn.Add(cmd)
 	conn.AddReason(cmd)
 	waits.Add(cmd)
@@ -107,6 +112,7 @@ func parseTxn(file []byte) ([]client.TxnOp, error) {
 			Delta, Min, Max    *int64
 		}
 	}
+
 	text, err := cliutil.WholeText(file)
 	if err != nil {
 		return nil, problem.New(cliutil.SaveAsUTF8, "cannot read the operations: %w", err)
@@ -116,6 +122,7 @@ func parseTxn(file []byte) ([]client.TxnOp, error) {
 	if err := cliutil.PlainJSONError(cliutil.DecodeOnly(d, &wire)); err != nil {
 		return nil, problem.New("see holdfast txn --help for the format", "cannot read the operations: %w", err)
 	}
+
 	ops := make([]client.TxnOp, len(wire))
 	for i, w := range wire {
 		if w.KV == nil {
@@ -131,6 +138,7 @@ func parseTxn(file []byte) ([]client.TxnOp, error) {
 		if w.KV.Value != nil && json.Unmarshal(w.KV.Value, &value) != nil {
 			return nil, problem.New("encode the value, for example with the base64 command", "operation %d has a Value that is not a base64 string", i)
 		}
+
 		ops[i] = client.TxnOp{
 			Verb:    verb,
 			Key:     w.KV.Key,
@@ -152,6 +160,7 @@ func parseTxn(file []byte) ([]client.TxnOp, error) {
 			}
 		}
 	}
+
 	return ops, nil
 }
 

@@ -73,6 +73,7 @@ unknown.`,
 			if cmd.Flags().Changed("max") {
 				opts = append(opts, client.Max(most))
 			}
+
 			c, err := conn.Open()
 			if err != nil {
 				return err
@@ -81,10 +82,12 @@ unknown.`,
 			if err != nil {
 				return err
 			}
+
 			// The result is printed even if the wait has timed out, because the number has been taken.
 			return errors.Join(conn.Line(cmd, incrReport{display.WriteReport{OK: true, Index: meta.Index}, sum}, "%d", sum), waits.CheckWrite(meta))
 		},
 	}
+
 	conn.Add(cmd)
 	conn.AddReason(cmd)
 	waits.Add(cmd)

@@ -68,6 +68,7 @@ more of them. It prints no delete for a key that the token may not read.`,
 			if start.Init && start.From > 0 {
 				return problem.New("remove one of them", "--init starts from the current state, and cannot be used with --from")
 			}
+
 			stderr := &lockedWriter{w: cmd.ErrOrStderr()}
 			var unhealthy atomic.Bool
 			conn.OnHealth = func(h client.FollowerHealth) {
@@ -79,10 +80,12 @@ more of them. It prints no delete for a key that the token may not read.`,
 			}
 			var w keyWatch
 			conn.OnRightsGained = func(string) { w.rightsGained() }
+
 			c, opts, err := reads.Open(cmd, &conn)
 			if err != nil {
 				return err
 			}
+
 			prefix := strings.Join(args, "")
 			if cliutil.Strict() { // Scripts of earlier releases may rely on an immediate exit.
 				if err := awaitFirstNode(cmd.Context(), c, prefix, opts, stderr); err != nil || cmd.Context().Err() != nil {
@@ -97,10 +100,12 @@ more of them. It prints no delete for a key that the token may not read.`,
 					return err
 				}
 			}
+
 			consistency.WarnIfTokenMissing(cmd, conn, c, prefix)
 			if start.Init {
 				consistency.WarnOfPartialMirror(cmd, conn, c, prefix, client.Meta{})
 			}
+
 			m := watchMonitor{client: c, prefix: prefix, held: reads.Held, out: stderr}
 			if conn.Authenticates() {
 				// A node that hangs must not delay the start.
@@ -109,6 +114,7 @@ more of them. It prints no delete for a key that the token may not read.`,
 				cancel()
 			}
 			defer m.start(cmd.Context())()
+
 			w = keyWatch{c: c, prefix: prefix, opts: opts, held: reads.Held, out: cmd.OutOrStdout(), log: stderr, unhealthy: &unhealthy, format: printEvent}
 			if conn.JSON {
 				w.format = printEventJSON
@@ -117,6 +123,7 @@ more of them. It prints no delete for a key that the token may not read.`,
 			return w.run(cmd.Context(), start)
 		},
 	}
+
 	conn.Add(cmd)
 	reads.AddMode(cmd)
 	reads.AddHeld(cmd)

@@ -97,15 +97,18 @@ succeeded but the cluster was unavailable for the release; 1 on other failures.`
 					return err
 				}
 			}
+
 			conn.OnHealth = follow.ReportLock(cmd.ErrOrStderr())
 			c, err := conn.Open()
 			if err != nil {
 				return err
 			}
 			defer trapSignals(cmd)()
+
 			if err := checkPermanent(cmd, c, args[0]); err != nil {
 				return cliutil.WithStatus(1, err)
 			}
+
 			host, _ := os.Hostname()
 			opts.Name = fmt.Sprintf("holdfast lock by pid %d at %s", os.Getpid(), host)
 			l, err := c.Lock(cmd.Context(), args[0], opts)
@@ -116,6 +119,7 @@ succeeded but the cluster was unavailable for the release; 1 on other failures.`
 			if err != nil {
 				return cliutil.WithStatus(1, err) // other statuses are reserved for the child command
 			}
+
 			address, err := awaitReplica(cmd, c, l)
 			if err != nil {
 				_ = unlock(cmd, l) // otherwise the lock expires
@@ -124,6 +128,7 @@ succeeded but the cluster was unavailable for the release; 1 on other failures.`
 			return runLocked(cmd, l, lockEnvironment(c, address), maxSuspension(opts.TTL, delay), args[1:])
 		},
 	}
+
 	conn.Add(cmd)
 	conn.AddReason(cmd)
 	cmd.Flags().DurationVar(&opts.TTL, "ttl", 15*time.Second, "session TTL: the minimum time that the lock stays held if this process dies")
@@ -231,6 +236,7 @@ func runLocked(cmd *cobra.Command, l *client.Lock, env []string, suspension time
 	session := "HOLDFAST_LOCK_SESSION=" + l.Session
 	child.Env = append(os.Environ(), "HOLDFAST_LOCK_KEY="+l.Key, session, fmt.Sprint(consistency.FenceVariable+"=", l.Fence))
 	child.Env = append(child.Env, env...)
+
 	// Signal all descendants, not just the child. Otherwise the processes that a script started
 	// would keep running alongside the next lock holder.
 	child.Cancel = func() error { proctree.Signal(syscall.SIGTERM); return nil }
@@ -239,9 +245,11 @@ func runLocked(cmd *cobra.Command, l *client.Lock, env []string, suspension time
 	child.SysProcAttr = proctree.KilledWithParent()
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
+
 	proctree.Track()
 	dog := proctree.StartWatchdog(session, cmd.ErrOrStderr())
 	endLimit := proctree.LimitSuspension(suspension)
+
 	err := child.Start()
 	if err == nil {
 		dog.Watch(child.Process.Pid)
@@ -255,12 +263,14 @@ func runLocked(cmd *cobra.Command, l *client.Lock, env []string, suspension time
 			proctree.Stop(lockKillAfter)
 		}
 	}
+
 	killed := endLimit()
 	if killed {
 		proctree.Await(0)
 	}
 	dog.Stop()
 	uerr := unlock(cmd, l)
+
 	var ended *exec.ExitError
 	switch {
 	case killed:

@@ -110,14 +110,17 @@ the waits that an earlier destroy or the deletion of a key has started.`,
 			if err != nil {
 				return err
 			}
+
 			c, err := conn.Open()
 			if err != nil {
 				return err
 			}
+
 			// Look the session up first, because destroying a missing session gets the same
 			// response.
 			_, _, absent := c.Session(cmd.Context(), args[0], client.Consistent())
 			existed := !errors.Is(absent, command.ErrSessionNotFound)
+
 			var meta client.Meta
 			if force || !existed || !cliutil.MustConfirm(cmd, false) { // a script may be the session's own client
 				meta, err = c.DestroySessionWith(cmd.Context(), args[0], opts...)
@@ -130,6 +133,7 @@ the waits that an earlier destroy or the deletion of a key has started.`,
 			if err != nil {
 				return err
 			}
+
 			report := destroyReport{display.WriteReport{OK: true, Index: meta.Index}, existed}
 			if force {
 				if freed, err := freeRetainedLocks(cmd, c, args[0], existed); err != nil {
@@ -144,6 +148,7 @@ the waits that an earlier destroy or the deletion of a key has started.`,
 			return conn.Line(cmd, report, "destroyed session %s at index %d", args[0], meta.Index)
 		},
 	}
+
 	conn.Add(cmd)
 	waits.Add(cmd)
 	cmd.Flags().BoolVar(&force, "force", false, "free the locks after only the lock-delay, because the session's client has stopped")
@@ -231,6 +236,7 @@ To run a command under a lock, use "holdfast lock", which manages its own sessio
 			case ttl > 0:
 				session.TTL = ttl.String()
 			}
+
 			opts, err := waits.Options(cmd)
 			if err != nil {
 				return err
@@ -239,6 +245,7 @@ To run a command under a lock, use "holdfast lock", which manages its own sessio
 			if err != nil {
 				return err
 			}
+
 			id, meta, err := c.CreateSession(cmd.Context(), session, opts...)
 			if err != nil {
 				return err
@@ -247,6 +254,7 @@ To run a command under a lock, use "holdfast lock", which manages its own sessio
 			return cmp.Or(conn.Line(cmd, createReport{display.WriteReport{OK: true, Index: meta.Index}, id}, "%s", id), waits.CheckWrite(meta))
 		},
 	}
+
 	conn.Add(cmd)
 	waits.Add(cmd)
 	fs := cmd.Flags()

@@ -35,8 +35,10 @@ at least that long from now. With "indefinite", they are paused until you use
   holdfast operator lock-pause 10m15s --yes`,
 		Args: cliutil.Args(1, 1),
 	}
+
 	yes := cmd.Flags().Bool("yes", false, cliutil.YesHelp)
 	shorten := cmd.Flags().Bool("shorten", false, "let DURATION replace a longer pause, even if an earlier holder still runs")
+
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		action, result := "grant locks again, even if an earlier holder still runs", "locks are granted again"
 		length, _ := time.ParseDuration(args[0]) // 0 if it is not a duration
@@ -53,9 +55,11 @@ at least that long from now. With "indefinite", they are paused until you use
 		} else if args[0] != "end" {
 			return problem.New("use end, indefinite, or a positive duration such as 10m", "invalid pause %q", args[0])
 		}
+
 		if err := cliutil.Confirm(cmd, *yes, action); err != nil {
 			return err
 		}
+
 		var err error
 		if extends {
 			_, err = c.ExtendLockPause(cmd.Context(), "", length)
@@ -65,6 +69,7 @@ at least that long from now. With "indefinite", they are paused until you use
 		if err != nil {
 			return err
 		}
+
 		if length == 0 && noteRetainedLocks(cmd, c) {
 			result = "the pause has ended, but some locks may still wait for their last holder"
 		}

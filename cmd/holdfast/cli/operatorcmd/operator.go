@@ -83,6 +83,7 @@ lockout add".`,
 			if id == "" {
 				return problem.New("find the ID with holdfast operator list-peers", "--id is missing")
 			}
+
 			c, err := conn.Open()
 			if err != nil {
 				return err
@@ -91,6 +92,7 @@ lockout add".`,
 			if err != nil {
 				return err
 			}
+
 			for _, p := range peers {
 				if p.Node != id && p.ID != id {
 					continue
@@ -104,6 +106,7 @@ lockout add".`,
 					return err
 				}
 			}
+
 			if _, err := c.RemovePeer(cmd.Context(), id); err != nil {
 				// The node that had the request may have stopped after the removal, so the member list decides.
 				isTarget := func(p client.RaftServer) bool { return p.ID == id }
@@ -117,6 +120,7 @@ lockout add".`,
 			return conn.Line(cmd, struct{ Removed string }{id}, "removed %s", id)
 		},
 	}
+
 	cmd.Flags().StringVar(&id, "id", "", "ID or name of the member to remove")
 	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
 	conn.Add(cmd)
@@ -305,6 +309,7 @@ func newAutopilotSet() *cobra.Command {
 changed.`,
 		Example: `  holdfast operator autopilot set-config --dead-server-time 5m`,
 	}
+
 	fs := cmd.Flags()
 	// given maps each flag to a function that copies the flag's value into the configuration.
 	given := map[string]func(a *client.Autopilot){
@@ -317,6 +322,7 @@ changed.`,
 		"server-stabilization-time": func(a *client.Autopilot) { a.ServerStabilizationTime = requested.ServerStabilizationTime },
 		"voter-cleanup-time":        func(a *client.Autopilot) { a.VoterCleanupTime = requested.VoterCleanupTime },
 	}
+
 	duration := func(d *client.Duration, name, usage string) { fs.DurationVar((*time.Duration)(d), name, 0, usage) }
 	fs.BoolVar(&requested.CleanupDeadServers, "cleanup-dead-servers", false, "remove long-dead members automatically; a removed node rejoins if it comes back")
 	duration(&requested.DeadServerTime, "dead-server-time", "time without a report after which a voter is dead and a spare replaces it")
@@ -326,6 +332,7 @@ changed.`,
 	fs.Uint64Var(&requested.MinQuorum, "min-quorum", 0, "minimum number of voters to keep when removing dead ones (0 means 3)")
 	duration(&requested.ServerStabilizationTime, "server-stabilization-time", "time that a member must be healthy before it becomes a voter")
 	duration(&requested.VoterCleanupTime, "voter-cleanup-time", "time after which a dead voter or spare is removed")
+
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		a, _, err := c.Autopilot(cmd.Context())
 		if err != nil {
@@ -336,6 +343,7 @@ changed.`,
 				a.LearnerCleanupTime)
 			cliutil.Warner(cmd)(hazard + "; set --learner-cleanup-time above the longest outage of a site")
 		}
+
 		for name, take := range given {
 			if fs.Changed(name) {
 				take(&a)

@@ -84,6 +84,7 @@ To review the saved changes and apply them, run "holdfast recover --from FILE".`
 			if err := nodeflags.CheckTLSFlags(tlsMode, &secure); err != nil {
 				return err
 			}
+
 			done, err := datadir.FinishEmpty(dir)
 			if err != nil {
 				return err
@@ -92,6 +93,7 @@ To review the saved changes and apply them, run "holdfast recover --from FILE".`
 				_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s is now empty: finished an earlier rejoin that was interrupted\n", dir)
 				return err
 			}
+
 			r, err := rejoin(cmd.Context(), dir, join, out, secure)
 			if err != nil {
 				return err
@@ -99,6 +101,7 @@ To review the saved changes and apply them, run "holdfast recover --from FILE".`
 			if r.unreported != nil {
 				cliutil.Warner(cmd)(fmt.Sprintf("%s: %v", command.UnreportedLocks, r.unreported))
 			}
+
 			if asJSON {
 				return cliutil.WriteJSON(cmd.OutOrStdout(), r)
 			}
@@ -106,6 +109,7 @@ To review the saved changes and apply them, run "holdfast recover --from FILE".`
 			return err
 		},
 	}
+
 	fs := cmd.Flags()
 	fs.StringVar(&dir, "data-dir", "", "data directory of the stopped node")
 	fs.StringVar(&join, "join", "", "peer address of a member of the new home site")
@@ -150,6 +154,7 @@ func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r re
 		return r, problem.New("start the node with --role learner", "%s belongs to no cluster, so it does not need to rejoin", path)
 	}
 	defer datadir.ReturnToOwner(path) // the transport may store a certificate
+
 	ctx, cancel := context.WithTimeout(ctx, rejoinLimit)
 	defer cancel()
 	tr, err := openNonMemberTransport(ctx, path, join, id, secure)
@@ -157,6 +162,7 @@ func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r re
 		return r, err
 	}
 	defer tr.Close()
+
 	theirs, epoch, err := node.FindForks(ctx, tr, join, id.ClusterID)
 	if err != nil {
 		return r, problem.New("set --join to a running node of the new home site", "cannot find out from %s where the new epoch began: %w", join, err)
@@ -168,11 +174,13 @@ func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r re
 	if len(theirs) == 0 {
 		return r, never()
 	}
+
 	dir, err := datadir.Open(path, id, nil)
 	if err != nil {
 		return r, err
 	}
 	defer func() { err = errors.Join(err, dir.Close()) }()
+
 	err = agent.WithReplayedState(dir, id, func(state *store.State) error {
 		fork, parted := epochs.DivergencePoint(epochs.AllForks(state.Forks(), id.Forks), theirs, id.Epoch)
 		if !parted {
@@ -185,6 +193,7 @@ func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r re
 			r.Node = id.Name
 			return err
 		}
+
 		if out, err = unreplicatedFile(path, out, fork); err != nil {
 			return err
 		}
@@ -195,11 +204,13 @@ func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r re
 		if r.Common == r.Revision {
 			return nil
 		}
+
 		if err := lossreport.ReportLoss(ctx, state.View, id.Name, r.Common, node.WitnessAt(tr, join)); command.IsUnheard(err) {
 			return problem.New("run the command again when the new home site has a leader", "the data directory was not emptied: %w", err)
 		} else if err != nil {
 			r.unreported = err
 		}
+
 		// Saving the changes is local work, so the timeout does not apply.
 		if r.Summary, err = state.SetAside(context.WithoutCancel(ctx), r.Common, out); err == nil && r.HasFile() {
 			r.File = out
@@ -213,6 +224,7 @@ func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r re
 	if err != nil || r.byItself {
 		return r, err
 	}
+
 	if err := datadir.MarkRejoining(path); err != nil {
 		return r, err
 	}
@@ -262,6 +274,7 @@ func findOwnRejoin(dir, out string, forks []epochs.Fork) (rejoinReport, error) {
 		if err != nil {
 			return r, err
 		}
+
 		keys := map[string]bool{}
 		for line := range bytes.Lines(data) {
 			var c setaside.Change
@@ -279,11 +292,13 @@ func findOwnRejoin(dir, out string, forks []epochs.Fork) (rejoinReport, error) {
 			r.Changes++
 			r.First, r.Last = cmp.Or(min(r.First, c.Revision), c.Revision), max(r.Last, c.Revision)
 		}
+
 		r.Revision = max(r.Last, r.Compacted)
 		if r.Revision <= fork.Committed || r.Common > fork.Revision {
 			continue // the file is from another recovery
 		}
 		r.Keys = uint64(len(keys))
+
 		if out == "" {
 			return r, nil
 		}

@@ -201,11 +201,13 @@ one in its directory. It requires a running cluster only with --register.`,
 			case ttl < time.Minute || ttl > 30*24*time.Hour:
 				return problem.New("use a duration from 1m to 720h", "--ttl %v is out of range", ttl)
 			}
+
 			secret.defaultToInitDirectory(conn.TLS.CAFile)
 			authorities, err := secret.loadCAs()
 			if err != nil {
 				return err
 			}
+
 			token, err := authorities.SignToken(pki.JoinToken{
 				Role:      command.Role(role),
 				Site:      site,
@@ -220,10 +222,12 @@ one in its directory. It requires a running cluster only with --register.`,
 			if err != nil {
 				return err
 			}
+
 			if command.Role(role).MayVote() {
 				cliutil.Warner(cmd)("the holder of this token can get a voter's certificate whenever its site is the home site; use --role learner or --role edge unless " +
 					site + " is the home site")
 			}
+
 			if register {
 				c, err := conn.Open()
 				if err != nil {
@@ -237,6 +241,7 @@ one in its directory. It requires a running cluster only with --register.`,
 					return err
 				}
 			}
+
 			if conn.JSON {
 				cliutil.ProtectOutput(cmd)
 				return cliutil.WriteJSON(cmd.OutOrStdout(), struct{ ID, Token string }{parsed.ID, token})
@@ -244,6 +249,7 @@ one in its directory. It requires a running cluster only with --register.`,
 			return printSecret(cmd, token)
 		},
 	}
+
 	cmd.Flags().StringVar(&role, "role", string(command.RoleLearner), "role that the node may join with: voter, learner or edge")
 	cmd.Flags().StringVar(&site, "site", "", "site of the joining node")
 	cmd.Flags().DurationVar(&ttl, "ttl", time.Hour, "lifetime of the token")

@@ -96,6 +96,7 @@ func RunWatchdog() int {
 	update := func(isNew func(process) bool) {
 		known = processTrees(func(p process) bool { return p.parent == parent || p.in(known) || isNew(p) }, spared)
 	}
+
 	started := make(chan int)
 	go func() {
 		defer close(started)
@@ -108,6 +109,7 @@ func RunWatchdog() int {
 	if _, err := fmt.Println("ready"); err != nil {
 		return 1 // The parent has died already, so Getppid may have returned another process.
 	}
+
 	for pid, alive := -1, true; alive; {
 		began := time.Now()
 		update(func(p process) bool { return p.pid == pid })
@@ -117,6 +119,7 @@ func RunWatchdog() int {
 			pid = -1
 		}
 	}
+
 	// All processes are stopped first, because a child that one starts just before its death could not be traced.
 	var stopped []process
 	for more := true; more; stopped = known {
@@ -128,6 +131,7 @@ func RunWatchdog() int {
 			}
 		}
 	}
+
 	for _, p := range known {
 		_ = syscall.Kill(p.pid, syscall.SIGKILL)
 	}

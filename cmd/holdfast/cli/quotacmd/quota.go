@@ -65,9 +65,11 @@ A quota with exactly one site's prefix replaces that site's allowance.`,
   holdfast quota set 'shops/{site}/' --bytes 10MiB`,
 		Args: cliutil.Args(1, 1),
 	}
+
 	cmd.Flags().Uint64Var(&keys, "keys", 0, "maximum number of keys")
 	cmd.Flags().Var(&bytes, "bytes", "maximum total size of the keys and their values, without history")
 	cmd.Flags().Var(&hourly, "bytes-per-hour", "maximum total size of the keys and values written within an hour")
+
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		prefix, err := quotaPrefix(args[0])
 		if err != nil {
@@ -77,6 +79,7 @@ A quota with exactly one site's prefix replaces that site's allowance.`,
 		if err != nil {
 			return err
 		}
+
 		given := cmd.Flags().Changed
 		if given("keys") {
 			q.MaxKeys = keys
@@ -90,12 +93,14 @@ A quota with exactly one site's prefix replaces that site's allowance.`,
 		if (!given("keys") && !given("bytes") && !given("bytes-per-hour")) || q.QuotaLimits == (command.QuotaLimits{}) {
 			return problem.New("give --keys, --bytes or --bytes-per-hour above 0, or remove the quota with holdfast quota delete", "no limit was given")
 		}
+
 		if err := cliutil.IfUnchanged(cmd.Context(), q.ModifyIndex, func(ctx context.Context) error {
 			_, err := c.SetQuota(ctx, prefix, q.QuotaLimits)
 			return err
 		}); err != nil {
 			return err
 		}
+
 		all, _, err := c.Quotas(cmd.Context(), client.Consistent())
 		if err != nil {
 			return fmt.Errorf("the quota is set, but its usage is unknown: %w", err)
@@ -104,6 +109,7 @@ A quota with exactly one site's prefix replaces that site's allowance.`,
 			return problem.New("upgrade all members, and set the quota again",
 				"this node runs an earlier version, which matches {site} literally, so the quota limits no site")
 		}
+
 		if warning, _ := siterules.CheckPlaceholders(prefix); warning != "" {
 			fmt.Fprintln(cmd.ErrOrStderr(), "warning: "+warning)
 		}

@@ -35,6 +35,7 @@ func (r *run) runDrill() error {
 	if err := r.checkDrillFlags(); err != nil {
 		return err
 	}
+
 	files := r.files
 	files.Location, files.ReadOnly = r.from[0], true
 	dir, err := os.MkdirTemp("", "holdfast-drill-")
@@ -42,6 +43,7 @@ func (r *run) runDrill() error {
 		return problem.New("set TMPDIR to a writable directory with room for the data", "%w", err)
 	}
 	defer os.RemoveAll(dir)
+
 	began, target := time.Now(), restore.Target{Dir: dir, Node: "drill", Site: "drill"}
 	restored, err := restorecmd.WriteDir(r.cmd, files, r.revision, target, func(effects command.Plan) error {
 		for _, e := range effects.Effects {
@@ -60,6 +62,7 @@ func (r *run) runDrill() error {
 	if err != nil {
 		return fmt.Errorf("the drill has failed: %w", err)
 	}
+
 	age, took := max(began.Sub(restored.Wall), 0), time.Since(began)
 	report := drillReport{
 		Source: files.Location, Cluster: command.ShortID(restored.Cluster), Revision: restored.Revision, Keys: restored.Keys, Bytes: restored.Bytes,

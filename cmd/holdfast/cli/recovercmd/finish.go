@@ -36,29 +36,33 @@ func (r *run) finish() error {
 		return err
 	}
 	defer c.Close()
+
 	// This comes first, because a node that follows later may be missing from the list of lost writes.
 	if r.result.Unheard, err = unheardNodes(ctx, c); err != nil && !r.dryRun {
 		return err
 	}
+
 	p, err := lost.Gather(ctx, c, lost.Options{
 		Locations: r.from, IdentityFile: r.files.IdentityFile, Force: r.force, Strict: cliutil.Strict(), Notes: r.cmd.ErrOrStderr(),
 	})
 	switch {
-	case r.dryRun && (err != nil || (!p.Pending() && (!r.dismiss || len(p.Fenced) == 0))):
-		if err != nil {
-			cliutil.Warner(r.cmd)("cannot look for lost writes: " + err.Error())
-		}
+	case r.dryRun && err != nil:
+		cliutil.Warner(r.cmd)("cannot look for lost writes: " + err.Error())
 		return r.rehearse()
 	case err != nil:
 		return err
+	case r.dryRun && !p.Pending() && (!r.dismiss || len(p.Fenced) == 0):
+		return r.rehearse()
 	case !p.Pending() && r.result.Epoch == 1 && !r.endPause:
 		return cmp.Or(r.showSteps(c, nil), errQuorum())
 	}
+
 	r.result.Action, r.result.Lost = "finish", p
 	confirmed, err := r.review(p)
 	if err != nil || r.dryRun {
 		return cmp.Or(err, r.showSteps(c, nil))
 	}
+
 	// The pause depends only on the holders of locks, so it also ends if some lost writes remain.
 	var ended []*condition.Kind
 	unresolved := r.resolve(confirmed, p)
@@ -71,6 +75,7 @@ func (r *run) finish() error {
 	if r.dismiss && unresolved == nil {
 		ended = append(ended, condition.FencedNode)
 	}
+
 	if r.endPause {
 		if _, err := c.SetLockPause(ctx, 0); err != nil {
 			return cmp.Or(unresolved, err)
@@ -78,6 +83,7 @@ func (r *run) finish() error {
 		r.say("Locks are granted again.")
 		ended = append(ended, condition.LocksPaused, condition.LocksWithheld)
 	}
+
 	if err := cmp.Or(unresolved, r.showSteps(c, ended)); err != nil {
 		return err
 	}

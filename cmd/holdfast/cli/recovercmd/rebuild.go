@@ -35,6 +35,7 @@ func (r *run) rebuild() error {
 	if err != nil {
 		return err
 	}
+
 	r.result.Action = "rebuild"
 	// The restore reports an unusable directory, and replaces an unfinished one.
 	id, used, _ := datadir.Inspect(cfg.DataDir)
@@ -47,6 +48,7 @@ func (r *run) rebuild() error {
 		return problem.New("start the voters if a majority has its data; otherwise stop this node and move the directory away, but keep it, because holdfast rejoin can save its later writes",
 			"nothing was changed, because %s holds the data of %s", cfg.DataDir, id.Name)
 	}
+
 	r.findWriter(1)
 	alive := "the cluster is alive: it still writes " + r.result.StillWritten + " from " + r.writer
 	if r.writer != "" && r.dryRun {
@@ -55,6 +57,7 @@ func (r *run) rebuild() error {
 		return problem.New("to test the backup, use --drill; to replace that cluster, stop it or revoke its access to the backup",
 			"%w", cliutil.Reword("nothing was changed, because "+alive, command.ErrHomeReachable))
 	}
+
 	r.result.Rebuild = &choice
 	r.showChoice(choice)
 	r.showLosses(choice)
@@ -63,6 +66,7 @@ func (r *run) rebuild() error {
 	if !checked && cfg.TLS.Mode == agent.TLSAuto {
 		r.say("The cluster secret could not be checked against a node or --ca-file. Sites will follow only if it is the lost voters' latest secret.")
 	}
+
 	files := r.files
 	files.Location = choice.Source
 	if files.IsSnapshotFile() {
@@ -77,6 +81,7 @@ func (r *run) rebuild() error {
 		PauseLocks: cfg.Strict,
 		AfterEpoch: r.result.LatestEpoch,
 	}
+
 	restored, err := restorecmd.WriteDir(r.cmd, files, r.revision, target, func(effects command.Plan) error {
 		if err := r.confirm(choice, effects, "rebuild the cluster in "+cfg.DataDir); err != nil || r.dryRun {
 			return cmp.Or(err, errDryRun)
@@ -88,6 +93,7 @@ func (r *run) rebuild() error {
 	} else if err != nil {
 		return err
 	}
+
 	r.say("Restored %s from revision %d to %s.", units.Plural(restored.Keys, "key"), restored.Revision, cfg.DataDir)
 	if restored.Ephemeral > 0 {
 		r.say("note: %s", display.Ephemeral(restored.Ephemeral))

@@ -21,6 +21,7 @@ func (r *run) reclaimCluster() error {
 	if err := r.findArchives(); err != nil {
 		return err
 	}
+
 	r.result.Action = "reclaim"
 	seed, fenced := r.survey.BestFencedVoter()
 	if fenced {
@@ -39,17 +40,20 @@ func (r *run) reclaimCluster() error {
 	case !fenced:
 		return problem.New("start the voters, and list them in --http-addr", "nothing was changed, because no fenced voter responds")
 	}
+
 	r.say("%s continues the cluster at site %s with all acknowledged writes, and the other voters follow it.", seed.Name, seed.Site)
 	r.say("The cluster that has fenced them is fenced in turn, and its writes count as lost.")
 	if _, err := review.Confirm(r.cmd, command.Plan{}, "reclaim the cluster"); err != nil || r.dryRun {
 		return err
 	}
+
 	ctx := r.cmd.Context()
 	c, err := r.open(r.addressOf(seed.ID))
 	if err != nil {
 		return err
 	}
 	defer c.Close()
+
 	_, err = c.Reclaim(ctx)
 	for errors.Is(err, command.ErrNotReady) && retry.Sleep(ctx, pollInterval) { // it is verifying its replica
 		_, err = c.Reclaim(ctx)
@@ -60,6 +64,7 @@ func (r *run) reclaimCluster() error {
 	if err != nil {
 		return err
 	}
+
 	r.result.Done = true
 	notePause(r.cmd, cliutil.Strict())
 	r.say("The cluster takes writes again. Next, run holdfast recover to review the unwanted writes, and give them up with --dismiss.")

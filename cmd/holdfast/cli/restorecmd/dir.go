@@ -160,6 +160,7 @@ func (f *undoFlags) writeDir(cmd *cobra.Command, begin func(command.Plan) error)
 		}
 		return err
 	}
+
 	if !f.files.IsSnapshotFile() {
 		err = f.withJournal(cmd, func(r *journal.Reader, p journal.Point) (err error) {
 			if err := f.findLaterRestrictions(cmd); err != nil {
@@ -172,6 +173,7 @@ func (f *undoFlags) writeDir(cmd *cobra.Command, begin func(command.Plan) error)
 				}
 				f.findMissingTokens(&base)
 			}
+
 			if err := begin(f.effects); err != nil { // Most effects are known before the long write.
 				return err
 			}
@@ -183,6 +185,7 @@ func (f *undoFlags) writeDir(cmd *cobra.Command, begin func(command.Plan) error)
 		})
 		return restored, err
 	}
+
 	err = f.withPlainSnapshot(cmd, &restored.Info, func(plain io.Reader) (err error) {
 		defer progress.Clear()
 		var journals fileJournals

@@ -26,6 +26,7 @@ func (f *undoFlags) restoreKey(cmd *cobra.Command, c *client.Client, key string)
 	if err != nil {
 		return err
 	}
+
 	k, err := keyInFile(f.source, key)
 	if err != nil {
 		return err
@@ -39,6 +40,7 @@ func (f *undoFlags) restoreKey(cmd *cobra.Command, c *client.Client, key string)
 	if k.Revision == 0 && k.Current == 0 {
 		return problem.New("check its spelling, or use --prefix", "there is no key %q, neither now nor at revision %d", key, f.source.Revision)
 	}
+
 	keys := []*lost.Key{k}
 	if !f.conn.JSON {
 		if err := lostwrites.Print(cmd, keys); err != nil {
@@ -46,6 +48,7 @@ func (f *undoFlags) restoreKey(cmd *cobra.Command, c *client.Client, key string)
 		}
 	}
 	writes, _ := lost.Count(keys)
+
 	// The node examines all keys that begin with the name, but the others stay.
 	effects := f.undoEffects(ctx, c, key, client.UndoOptions{Archive: f.source.file, Force: true})
 	effects.Effects = slices.DeleteFunc(effects.Effects, func(e command.Effect) bool {
@@ -58,6 +61,7 @@ func (f *undoFlags) restoreKey(cmd *cobra.Command, c *client.Client, key string)
 	if _, err := f.confirm(cmd, effects, action); err != nil {
 		return err
 	}
+
 	if !f.dryRun {
 		if err := pauseForeignLocks(cmd, c, f.source, key, plan); err != nil {
 			return err
@@ -68,9 +72,11 @@ func (f *undoFlags) restoreKey(cmd *cobra.Command, c *client.Client, key string)
 			return err
 		}
 	}
+
 	if f.dryRun {
 		return f.conn.Line(cmd, k, "would change %s", units.Plural(writes, "key"))
 	}
+
 	if k.Action == "none" { // an earlier run may have timed out
 		err = consistency.AwaitRequired(ctx, cmd, c, key)
 	} else {
@@ -79,6 +85,7 @@ func (f *undoFlags) restoreKey(cmd *cobra.Command, c *client.Client, key string)
 	if err != nil {
 		return err
 	}
+
 	if k.Invalid {
 		return problem.New(lost.InvalidRemedy, "kept %q: %s", key, k.Conflict)
 	}

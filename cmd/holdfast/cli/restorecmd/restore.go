@@ -66,6 +66,7 @@ and edges follow, use holdfast recover.`,
 			if f.target.Dir != "" {
 				return f.restoreDir(cmd)
 			}
+
 			var folder *string
 			if cmd.Flags().Changed("prefix") {
 				folder = &prefix
@@ -79,10 +80,12 @@ and edges follow, use holdfast recover.`,
 				}
 				prefix, folder = key, &key
 			}
+
 			c, err := f.conn.Open()
 			if err = cmp.Or(err, f.when.parse(cmd)); err != nil {
 				return err
 			}
+
 			return f.withSnapshotFile(cmd, folder, func(a snapshotFile) error {
 				if f.output != "" {
 					return f.save(cmd, a, prefix)
@@ -99,6 +102,7 @@ and edges follow, use holdfast recover.`,
 			})
 		},
 	}
+
 	f.add(cmd)
 	f.files.AddTimeline(cmd)
 	cmd.Flags().StringVar(&prefix, "prefix", "", "key prefix to restore (default: the whole cluster)")
@@ -164,6 +168,7 @@ func (f *undoFlags) restoreAll(cmd *cobra.Command, c *client.Client, snapshot *i
 	backup, unknown := c.Backup(ctx)
 	_, _, invalid := c.Token(ctx, "self")
 	kept := findKeptKeys(cmd, c, snapshot)
+
 	timeout := quickPlanTime
 	if cliutil.Strict() { // a slow response must not decide whether locks stay paused
 		timeout = max(timeout, 30*time.Second)
@@ -184,10 +189,12 @@ func (f *undoFlags) restoreAll(cmd *cobra.Command, c *client.Client, snapshot *i
 			return client.Meta{}, err
 		}
 	}
+
 	meta, err := c.Restore(ctx, snapshot)
 	if err != nil {
 		return meta, err
 	}
+
 	note := func(text string) { fmt.Fprintln(cmd.ErrOrStderr(), "note:", text) }
 	if meta.Index < info.Reached() {
 		cliutil.Warner(cmd)(fmt.Sprintf("fencing tokens up to %d may be repeated, because a member is too old to advance the revision", info.Reached()))

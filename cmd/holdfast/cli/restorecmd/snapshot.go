@@ -62,14 +62,17 @@ Exit status: 0 if the snapshot was saved, otherwise 1 or 2.`,
 		Example: `  holdfast snapshot save backup.snap`,
 		Args:    cliutil.Args(1, 1),
 	}
+
 	cmd.Flags().BoolVar(&stale, "stale", false, "save the node's local replica, however stale it is; works without a leader")
 	review.AddFlags(cmd, review.Released{"force": {command.EffectMassDelete, command.EffectMismatch, command.EffectOverwrite}})
 	cmd.Flags().Bool("yes", false, "do not ask before replacing a file that has keys with one that has none")
+
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		var opts []client.ReadOption
 		if stale {
 			opts = append(opts, client.Stale())
 		}
+
 		r := snapshotReport{File: args[0]}
 		p := &progressReader{w: cmd.ErrOrStderr(), begin: time.Now()}
 		previous, statErr := os.Stat(r.File)
@@ -77,6 +80,7 @@ Exit status: 0 if the snapshot was saved, otherwise 1 or 2.`,
 		if r.File != "-" && statErr == nil && previous.Mode().IsRegular() && previous.Size() > 0 {
 			replaced = ", replacing the previous file"
 		}
+
 		messages, err := cliutil.WriteOutput(cmd, r.File, func(w io.Writer) error {
 			snapshotFile, meta, err := c.Snapshot(cmd.Context(), opts...)
 			if err != nil {
@@ -89,6 +93,7 @@ Exit status: 0 if the snapshot was saved, otherwise 1 or 2.`,
 			if err != nil {
 				return err
 			}
+
 			p.clear()
 			consistency.WarnOfPartialMirror(cmd, *conn, c, "", meta)
 			if stale && !meta.KnownLeader {
@@ -103,6 +108,7 @@ Exit status: 0 if the snapshot was saved, otherwise 1 or 2.`,
 		if err != nil {
 			return err
 		}
+
 		return conn.LineTo(messages, r, "saved %s and %s at index %d to %s (%s)%s",
 			units.Plural(r.Keys, "key"), units.Plural(r.Sessions, "session"), r.Revision, r.File, units.Bytes(r.Size), replaced)
 	})
@@ -191,10 +197,12 @@ restored except for locked keys that differ from it.`,
 				return err
 			}
 			defer func() { _ = f.Close() }()
+
 			c, err := conn.Open()
 			if err != nil {
 				return err
 			}
+
 			source := snapshotFile{r.Info, io.NewSectionReader(f, 0, int64(r.Size))}
 			flags.files.Location = args[0]
 			var journals fileJournals
@@ -208,12 +216,14 @@ restored except for locked keys that differ from it.`,
 			if err := flags.findRequiredJournals(cmd, r.Info, journals); err != nil {
 				return err
 			}
+
 			if err := checkSource(cmd, c, source, ""); err != nil {
 				return err
 			}
 			if err := flags.confirmRestore(cmd, c, source, cliutil.MustConfirm(cmd, flags.yes)); err != nil || flags.dryRun {
 				return err
 			}
+
 			began := time.Now()
 			meta, err := flags.restoreAll(cmd, c, io.NewSectionReader(f, 0, int64(r.Size)), &r.Info)
 			if err != nil {
@@ -228,6 +238,7 @@ restored except for locked keys that differ from it.`,
 				units.Plural(r.Keys-r.EphemeralKeys, "key"), r.Revision, meta.Index, units.Span(took))
 		},
 	}
+
 	conn.Add(cmd)
 	cmd.Flags().BoolVar(&flags.dryRun, "dry-run", false, "list every change without applying it")
 	cmd.Flags().BoolVar(&flags.yes, "yes", false, cliutil.YesHelp)
@@ -258,16 +269,19 @@ not be read.`,
 				return cliutil.WithStatus(cliutil.ExitUncheckable, err)
 			}
 			defer func() { _ = f.Close() }()
+
 			counts, err := countSettings(io.NewSectionReader(f, 0, int64(r.Size)))
 			if err != nil {
 				return cliutil.WithStatus(cliutil.ExitUncheckable, err)
 			}
+
 			if asJSON {
 				return cliutil.WithStatus(cliutil.ExitUncheckable, cliutil.WriteJSON(cmd.OutOrStdout(), struct {
 					snapshotReport
 					settingCounts
 				}{r, counts}))
 			}
+
 			index := fmt.Sprint(r.Revision)
 			if r.Meta.Index > 0 { // a file that was built from a backup has no Raft position
 				index += fmt.Sprintf(" (Raft index %d, term %d)", r.Meta.Index, r.Meta.Term)
@@ -291,6 +305,7 @@ not be read.`,
 			}))
 		},
 	}
+
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		return cliutil.WithStatus(cliutil.ExitUncheckable, cliutil.ExplainFlag(cmd, err))

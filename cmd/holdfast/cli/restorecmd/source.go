@@ -137,6 +137,7 @@ func (f *undoFlags) withJournal(cmd *cobra.Command, use func(*journal.Reader, jo
 		fmt.Fprintf(cmd.ErrOrStderr(),
 			"warning: cannot notify the journal's writer of this restore, so it may delete files that expire in the meantime: %v\n", r.HoldErr)
 	}
+
 	source := "the " + r.Source()
 	if r.Spans[0].Timeline != r.Spans[len(r.Spans)-1].Timeline {
 		source = fmt.Sprintf("timeline %d of %s", p.Span.Timeline.Number, source)
@@ -145,6 +146,7 @@ func (f *undoFlags) withJournal(cmd *cobra.Command, use func(*journal.Reader, jo
 		source += ", which ends there"
 	}
 	printPointInTime(cmd, p.Found, source)
+
 	if !f.when.given() {
 		accept := fmt.Sprint(", or accept the loss with --rev ", p.Revision)
 		d := r.DepartureFrom(p.Span)
@@ -166,9 +168,11 @@ func (f *undoFlags) withJournal(cmd *cobra.Command, use func(*journal.Reader, jo
 			fmt.Fprintln(cmd.ErrOrStderr(), "note:", note)
 		}
 	}
+
 	if newest, err := r.Newest(); err != nil || newest.Lineage != p.Lineage || r.Timeline != 0 {
 		f.superseded = &p
 	}
+
 	if err := use(r, p); err != nil {
 		return err
 	}

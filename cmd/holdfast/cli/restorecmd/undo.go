@@ -96,6 +96,7 @@ if the undo was interrupted or --journaled or --await was not satisfied.`,
 			if err := f.parseTarget(cmd, &o); err != nil {
 				return err
 			}
+
 			c, err := f.conn.Open()
 			switch {
 			case err != nil:
@@ -105,6 +106,7 @@ if the undo was interrupted or --journaled or --await was not satisfied.`,
 			case selectsChanges(cmd):
 				return f.undoFromJournal(cmd, c, args[0], o)
 			}
+
 			return f.withSnapshotFile(cmd, &args[0], func(a snapshotFile) error {
 				if err := checkSource(cmd, c, a, args[0]); err != nil {
 					return err
@@ -114,6 +116,7 @@ if the undo was interrupted or --journaled or --await was not satisfied.`,
 			})
 		},
 	}
+
 	f.add(cmd)
 	f.files.AddTimeline(cmd)
 	f.waits.Add(cmd)
@@ -163,8 +166,11 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 	if err != nil {
 		return err
 	}
+
 	resumed := o.Index > 0
-	if sum.Changes()+sum.Conflicts == 0 && sum.Ephemeral == 0 && !preview.partial && plan.Selection == nil && o.Change == 0 && !resumed {
+	foundNothing := sum.Changes()+sum.Conflicts == 0 && sum.Ephemeral == 0 && !preview.partial
+	toPointInTime := plan.Selection == nil && o.Change == 0
+	if foundNothing && toPointInTime && !resumed {
 		if err := checkPrefixExists(cmd, c, prefix, plan); err != nil {
 			return err
 		}
@@ -174,6 +180,7 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 			return err
 		}
 	}
+
 	// Without changes, a resumed undo may still have to wait for the journals, and a restore to pause locks.
 	needed := sum.Changes() > 0 || preview.partial || len(o.WaitFor) > 0 || plan.PausesLocks
 	carriedOut := needed && !f.dryRun
@@ -192,6 +199,7 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 		}
 		effects = f.undoEffects(cmd.Context(), c, prefix, pinned(o, plan))
 	}
+
 	if sum.Changes() > 0 {
 		action = "change " + units.Plural(sum.Changes(), "key")
 	}
@@ -202,11 +210,13 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 	if err != nil {
 		return err
 	}
+
 	if plan.Lost || f.lostChanges { // a lost lock need not have changed its key's value
 		if err := pauseLostLocks(cmd, c, f.source, prefix, f.dryRun); err != nil {
 			return err
 		}
 	}
+
 	if carriedOut {
 		if sum, err = f.applyPlan(ctx, cmd, c, prefix, pinned(o, plan), preview); err != nil {
 			return err
@@ -221,12 +231,14 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 			return err
 		}
 	}
+
 	if !f.conn.JSON && (carriedOut || (resumed && !f.dryRun)) {
 		fmt.Fprintln(cmd.OutOrStdout(), describeOutcome(sum))
 	}
 	if f.conn.JSON {
 		err = json.NewEncoder(cmd.OutOrStdout()).Encode(map[string]any{"Plan": plan, "Summary": sum})
 	}
+
 	if err == nil && carriedOut {
 		err = f.waits.Check(sum.Awaited, max(sum.Index, plan.Index))
 	}
@@ -304,6 +316,7 @@ func (f *undoFlags) showPlan(cmd *cobra.Command, c *client.Client, prefix string
 	ctx, cancel := context.WithCancelCause(cmd.Context())
 	defer cancel(nil)
 	preview.meanwhile = map[string]bool{}
+
 	err = cliutil.Buffered(cmd.OutOrStdout(), func(w io.Writer) error {
 		if !f.dryRun && !f.conn.JSON {
 			o.MaxSteps, o.Progress = cliutil.StepsShown, func(p command.UndoProgress) {
@@ -312,6 +325,7 @@ func (f *undoFlags) showPlan(cmd *cobra.Command, c *client.Client, prefix string
 				}
 			}
 		}
+
 		shown := map[bool]uint64{} // by whether the step is a conflict
 		o.DryRun, o.Step = true, func(s command.UndoStep) error {
 			if o.MaxSteps > 0 && shown[s.Conflict != ""] == o.MaxSteps {
@@ -329,6 +343,7 @@ func (f *undoFlags) showPlan(cmd *cobra.Command, c *client.Client, prefix string
 			}
 			return f.printStep(w, s)
 		}
+
 		o.Plan = func(p command.UndoPlan) {
 			if p.Selection != nil {
 				printSelection(cmd, p)
@@ -336,12 +351,14 @@ func (f *undoFlags) showPlan(cmd *cobra.Command, c *client.Client, prefix string
 				printPointInTime(cmd, p.To, p.Source)
 			}
 		}
+
 		plan, sum, err := c.Undo(ctx, prefix, o)
 		if errors.Is(context.Cause(ctx), errPreviewEnded) {
 			preview.plan, preview.partial = plan, true
 			_, err := fmt.Fprintln(w, "and more; use --dry-run to list them all")
 			return err
 		}
+
 		if sum.Ephemeral > 0 {
 			fmt.Fprintln(cmd.ErrOrStderr(), "note:", display.Ephemeral(sum.Ephemeral))
 		}
@@ -349,6 +366,7 @@ func (f *undoFlags) showPlan(cmd *cobra.Command, c *client.Client, prefix string
 		if err != nil || f.conn.JSON {
 			return err
 		}
+
 		if hidden := sum.Changes() + sum.Conflicts - shown[false] - shown[true]; hidden > 0 {
 			fmt.Fprintf(w, "and %s more; use --dry-run to list them all\n", units.Count(hidden))
 		}
@@ -366,6 +384,7 @@ func (f *undoFlags) applyPlan(
 	plan, planned := preview.plan, preview.sum
 	p := cliutil.NewProgress(cmd.ErrOrStderr())
 	defer p.Clear()
+
 	var far cliutil.ProgressState
 	started := false // set once an attempt may have written
 	o.Step = func(s command.UndoStep) error {
@@ -386,6 +405,7 @@ func (f *undoFlags) applyPlan(
 		far.Records, far.Done, far.Bytes = now.Keys, int64(now.Keys), now.Bytes
 		p.Show(far)
 	}
+
 	for range 5 {
 		far = cliutil.ProgressState{Total: int64(planned.Changes() + planned.Conflicts + planned.Skipped)}
 		earlier := sum
@@ -396,6 +416,7 @@ func (f *undoFlags) applyPlan(
 			break
 		}
 	}
+
 	if errors.Is(err, command.ErrSchemaViolation) {
 		state := "the undo has changed nothing"
 		if started {
@@ -403,6 +424,7 @@ func (f *undoFlags) applyPlan(
 		}
 		return sum, problem.New(f.howToContinue(cmd, c, prefix, plan, err), "%s: %w", state, err)
 	}
+
 	if err == nil || (cliutil.ExitStatus(err) != cliutil.ExitUnavailable && !started) {
 		return sum, err
 	}
@@ -468,6 +490,7 @@ func (f *undoFlags) printStep(w io.Writer, s command.UndoStep) error {
 	if f.conn.JSON {
 		return json.NewEncoder(w).Encode(s)
 	}
+
 	value := func(v *command.UndoValue) string {
 		if v == nil {
 			return "(none)"
@@ -485,6 +508,7 @@ func (f *undoFlags) printStep(w io.Writer, s command.UndoStep) error {
 		}
 		return shown
 	}
+
 	what, notes := string(s.Action), []string{}
 	if reason := s.Conflict; reason != "" {
 		if reason == command.ConflictOthers && s.Author == nil { // it may well be the user's own write
@@ -494,6 +518,7 @@ func (f *undoFlags) printStep(w io.Writer, s command.UndoStep) error {
 		}
 		what, notes = "CONFLICT", append(notes, "kept, "+reason+";")
 	}
+
 	if s.Index > 0 {
 		notes = append(notes, fmt.Sprint("change ", s.Index))
 	}
@@ -503,6 +528,7 @@ func (f *undoFlags) printStep(w io.Writer, s command.UndoStep) error {
 	if s.Author != nil {
 		notes = append(notes, display.ByAuthor(s.Author))
 	}
+
 	line := fmt.Sprintf("%-8s %s  %s -> %s  %s", what, s.Key, value(s.Now), value(s.Then), strings.Join(notes, " "))
 	_, err := fmt.Fprintln(w, cliutil.Printable(strings.TrimSpace(line)))
 	return err

@@ -90,6 +90,7 @@ func follow(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, r command.
 				break
 			}
 		}
+
 		approved := false
 		if mayApprove && r.Unchanged && r.State == command.RolloutAwaitingApproval {
 			_, err := c.ControlRollout(ctx, r.ID, command.RolloutApprove, false) // The next status shows the result.
@@ -100,6 +101,7 @@ func follow(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, r command.
 				fmt.Fprintln(cmd.ErrOrStderr(), line)
 			}
 		}
+
 		retry.Sleep(ctx, pollInterval)
 		next, err := persist(cmd, func() (command.Rollout, error) {
 			next, err := c.Rollout(ctx, r.ID)
@@ -124,6 +126,7 @@ func follow(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, r command.
 		}
 		r = next
 	}
+
 	if r.State == want && !r.Inexact && r.Unconfirmed == 0 {
 		return printState(cmd, conn, r)
 	}

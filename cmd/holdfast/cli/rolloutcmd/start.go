@@ -47,6 +47,7 @@ unless you give --detach.`,
 		Example: `  holdfast rollout start --from release/app/ --to 'shops/{site}/app/' --sites 'shop-*' --waves 2,10%,100% --bake 10m --max-failures 5%`,
 		Args:    cliutil.Args(0, 0),
 	}
+
 	fs := cmd.Flags()
 	fs.StringVar(&spec.From, "from", "", "`prefix` that has the new version")
 	fs.StringVar(&spec.To, "to", "", "`prefix` of each site, which must contain {site}")
@@ -65,6 +66,7 @@ unless you give --detach.`,
 	fs.BoolVar(&detach, "detach", false, "exit as soon as the rollout has started")
 	conn.Add(cmd)
 	conn.AddReason(cmd)
+
 	cmd.RunE = func(*cobra.Command, []string) error {
 		if err := normalize(&spec); err != nil {
 			return err
@@ -74,6 +76,7 @@ unless you give --detach.`,
 			return err
 		}
 		defer c.Close()
+
 		if err := checkUnused(cmd.Context(), c, spec.ID); err != nil {
 			return err
 		}
@@ -84,10 +87,12 @@ unless you give --detach.`,
 		if dryRun {
 			return showPlan(cmd, &conn, plan)
 		}
+
 		r, err := start(ctx, cmd, c, spec)
 		if err != nil {
 			return err
 		}
+
 		started := fmt.Sprintf("started rollout %s: %s", r.ID, describeVersion(r))
 		if detach {
 			return conn.Line(cmd, r, "%s", started)

@@ -36,12 +36,14 @@ Only holdfast kv load and holdfast schema check apply such a schema.`,
 		Example: `  holdfast schema set config/ --format json --json-schema config.schema.json
   holdfast schema set 'shops/{site}/app/' --match '*.yaml' --format yaml`,
 	}
+
 	addMatch(cmd)
 	cmd.Flags().String("format", "", "format of the values: json, yaml, toml or int; or document, for the keys of kv load as a whole")
 	cmd.Flags().String("json-schema", "", "`file` with a JSON Schema that the values must satisfy, or - for standard input")
 	cmd.Flags().String("key-pattern", "", "regular expression that must match the whole rest of each key after PREFIX")
 	cliutil.IgnoreFlags(cmd, "allow-unknown", "allow-unmatched")
 	dryRun := cmd.Flags().Bool("dry-run", false, "check the existing keys without setting the schema")
+
 	return withSchema(cmd, func(conn *cliutil.Conn, c *client.Client, s command.Schema) error {
 		all, _, err := c.Schemas(cmd.Context(), client.Consistent())
 		if err != nil {
@@ -51,15 +53,18 @@ Only holdfast kv load and holdfast schema check apply such a schema.`,
 		if err := applyFlags(cmd, &s.SchemaRules); err != nil {
 			return err
 		}
+
 		warnAboutScope(cmd, s, all)
 		warnAboutMirrors(cmd, c, s)
 		if *dryRun {
 			return runCheck(cmd, conn, c, s, "dry run: ")
 		}
+
 		meta, err := c.SetSchema(client.WithModifyIndex(cmd.Context(), s.ModifyIndex), s)
 		if err != nil {
 			return err
 		}
+
 		// The check comes second, so that it sees every write that the schema was too late for.
 		r, err := check(cmd.Context(), c, s)
 		if err != nil {

@@ -34,6 +34,7 @@ With ACLs, the token needs acl write permission, as for a snapshot.`,
 		Args:    cliutil.Args(2, 2),
 	}
 	cmd.Flags().BoolVar(&remove, "delete", false, "delete each file at the edge once its copy is on disk")
+
 	return withInformedClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		ctx, edge, dir := cmd.Context(), args[0], args[1]
 		if info, err := os.Stat(dir); err != nil || !info.IsDir() {
@@ -42,10 +43,12 @@ With ACLs, the token needs acl write permission, as for a snapshot.`,
 		if err := rejectMember(cmd, c, edge, "copy the set-aside files from its data directory"); err != nil {
 			return err
 		}
+
 		list, _, err := c.EdgeSetAside(ctx, edge, command.SetAsideRequest{})
 		if err != nil {
 			return err
 		}
+
 		saved := []string{}
 		for _, file := range list.Files {
 			if file.Name != filepath.Base(file.Name) || file.Name != cliutil.Printable(file.Name) {
@@ -55,6 +58,7 @@ With ACLs, the token needs acl write permission, as for a snapshot.`,
 			if err := cliutil.CheckOutsideDataDir(cmd, path); err != nil {
 				return err
 			}
+
 			if err := fetchSetAside(ctx, c, edge, file, path); err != nil {
 				return fmt.Errorf("fetch %s: %w", file.Name, err)
 			}
@@ -64,12 +68,14 @@ With ACLs, the token needs acl write permission, as for a snapshot.`,
 					edge, path)
 			}
 			saved = append(saved, path)
+
 			if remove {
 				if _, _, err := c.EdgeSetAside(ctx, edge, command.SetAsideRequest{File: file.Name, Delete: true}); err != nil {
 					return fmt.Errorf("delete %s at the edge: %w", file.Name, err)
 				}
 			}
 		}
+
 		verb := "copied"
 		if remove {
 			verb = "moved"

@@ -47,10 +47,12 @@ changed only through a member at the home site.`,
 			if err != nil {
 				return problem.New("see holdfast sites label --help for examples", "%w", err)
 			}
+
 			c, err := conn.Open()
 			if err != nil {
 				return err
 			}
+
 			known, err := cliutil.LabeledSites(cmd.Context(), c)
 			if err != nil {
 				return err
@@ -59,6 +61,7 @@ changed only through a member at the home site.`,
 			if err != nil {
 				return err
 			}
+
 			ctx, err := reviewLabels(cmd, c, known, sites, &change)
 			if err != nil {
 				return err
@@ -66,6 +69,7 @@ changed only through a member at the home site.`,
 			return labelSites(ctx, cmd, &conn, c, sites, change)
 		},
 	}
+
 	conn.Add(cmd)
 	conn.AddReason(cmd)
 	cmd.Flags().StringSliceVar(&change.Remove, "remove", nil, "`key` of a label to remove (repeatable)")

@@ -177,7 +177,9 @@ func (f *nodesFlags) printBehind(cmd *cobra.Command, conn *cliutil.Conn, list *n
 	}
 	goal := strings.Join(goals, " or ")
 	list.Nodes = slices.DeleteFunc(list.Nodes, func(n listedNode) bool {
-		return !((f.behind > 0 && (n.Revision < f.behind || n.State == "diverged")) || (f.outdated && (n.Outdated || n.Level == 0)))
+		behind := f.behind > 0 && (n.Revision < f.behind || n.State == "diverged")
+		outdated := f.outdated && (n.Outdated || n.Level == 0)
+		return !behind && !outdated
 	})
 	switch {
 	case len(list.Nodes) > 0:

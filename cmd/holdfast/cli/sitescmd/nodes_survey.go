@@ -69,6 +69,7 @@ func (f *nodesFlags) survey(cmd *cobra.Command, c *client.Client, withConditions
 	if err != nil {
 		return nil, err
 	}
+
 	own, ownMeta := ownStatus(cmd, c)
 	list := &nodeList{Nodes: []listedNode{}}
 	if withConditions {
@@ -79,6 +80,7 @@ func (f *nodesFlags) survey(cmd *cobra.Command, c *client.Client, withConditions
 		list.warn("this node is not a member of a cluster yet; holdfast status shows the reason")
 		return list, nil
 	}
+
 	leader := list.findLeader(sites, own)
 	list.addMembers(sites, leader, own.FaultyLinks, f.wide)
 	if f.wants(command.RoleEdge) {
@@ -87,17 +89,20 @@ func (f *nodesFlags) survey(cmd *cobra.Command, c *client.Client, withConditions
 	if f.wide && f.wants(command.RoleLearner) {
 		list.addReplication(cmd.Context(), c)
 	}
+
 	if leader == "" {
 		list.markUnverified()
 	}
 	list.addOwnView(ownMeta.Node, own)
 	list.addOwnVersion(cmd.Context(), c, meta.Node)
+
 	if f.sites == "" && len(f.roles) == 0 && !f.checks() && !list.Partial {
 		list.EmptySites = fetchLabels(cmd, c, sites)
 		for _, n := range list.Nodes {
 			delete(list.EmptySites, n.Site)
 		}
 	}
+
 	rank := map[string]int{} // negative for the sites of members, which come first
 	for i, site := range sites {
 		rank[site.Name] = i - len(sites)

@@ -69,6 +69,7 @@ than before, and "withdraw" if edges would stop serving keys.`,
 				return problem.New("use minutes or hours, such as 10m or 24h, or remove the limit with --history-age= --allow expose",
 					"--history-age %.80q is not a duration of at least one minute", policy.HistoryAge)
 			}
+
 			given := cmd.Flags().Changed
 			change := &command.SitePolicyChange{
 				Site: args[0], Replace: replace, ReadOnly: pointerIf(given("read-only"), policy.ReadOnly),
@@ -77,6 +78,7 @@ than before, and "withdraw" if edges would stop serving keys.`,
 				HistoryAge: pointerIf(given("history-age"), policy.HistoryAge),
 			}
 			policy.Site = args[0]
+
 			c, err := conn.Open()
 			if err != nil {
 				return err
@@ -84,11 +86,13 @@ than before, and "withdraw" if edges would stop serving keys.`,
 			if err := changeSitePolicy(cmd, &conn, c, policy.Site, change); err != nil {
 				return err
 			}
+
 			noteUnknownSite(cmd, c, policy.Site)
 			warnOfPrefixes(cmd, slices.Concat(policy.Prefixes, policy.WritePrefixes))
 			return printSitePolicies(cmd, &conn, c)
 		},
 	}
+
 	conn.Add(cmd)
 	conn.AddReason(cmd)
 	cmd.Flags().StringArrayVar(&policy.Prefixes, "prefix", nil, "key prefix that the site's edges hold; {site} stands for its name (repeatable)")

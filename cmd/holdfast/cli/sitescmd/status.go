@@ -119,12 +119,14 @@ func fetchNodeReport(cmd *cobra.Command, c *client.Client, conn cliutil.Conn) (n
 	if err != nil {
 		return nodeReport{}, err
 	}
+
 	// Send all further requests to the same node.
 	all := conn
 	conn.Addresses = []string{meta.Address}
 	if c, err = conn.Open(); err != nil {
 		return nodeReport{}, err
 	}
+
 	r := nodeReport{Address: meta.Address, Replica: replica}
 	self, _, err := c.Self(ctx)
 	if err != nil {
@@ -136,6 +138,7 @@ func fetchNodeReport(cmd *cobra.Command, c *client.Client, conn cliutil.Conn) (n
 	if r.Leader, _, err = c.Leader(ctx); err != nil {
 		return r, err
 	}
+
 	sites, _, err := c.Sites(ctx)
 	if err != nil {
 		return r, err
@@ -143,9 +146,11 @@ func fetchNodeReport(cmd *cobra.Command, c *client.Client, conn cliutil.Conn) (n
 	r.Level, r.HeldBackBy = levelOf(sites)
 	r.Stalled, r.joining = stalledIn(sites), len(sites) == 0
 	r.role = memberNamed(sites, r.Node).Role
+
 	informed := bestInformed(cmd, all, c)
 	defer informed.Close()
 	r.Conditions = fetchConditions(cmd, informed, replica, client.Meta{Node: r.Node, Site: r.Site})
+
 	var named *client.Error
 	switch err := c.Ready(ctx); {
 	case err == nil:
