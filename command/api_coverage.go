@@ -39,7 +39,8 @@ type Interval struct {
 
 // SameTimeline reports whether i and o belong to the same timeline.
 func (i *Interval) SameTimeline(o *Interval) bool {
-	return i.Source == o.Source && i.Name == o.Name && i.Timeline == o.Timeline && i.Start == o.Start && i.First.Epoch == o.First.Epoch
+	sameSource := i.Source == o.Source && i.Name == o.Name
+	return sameSource && i.Timeline == o.Timeline && i.Start == o.Start && i.First.Epoch == o.First.Epoch
 }
 
 // Label returns the source and the timeline as text for a message.

@@ -60,8 +60,8 @@ func (c Coverage) extend(before Coverage) Interval {
 // SameShape reports whether two coverages differ at most in how far their last interval has grown.
 func (c Coverage) SameShape(o Coverage) bool {
 	for i := range min(len(c), len(o)) {
-		if !c[i].SameTimeline(&o[i]) || c[i].First.Revision != o[i].First.Revision || c[i].Repaired != o[i].Repaired ||
-			(i < len(c)-1 && c[i].Last.Revision != o[i].Last.Revision) {
+		earlierEndDiffers := i < len(c)-1 && c[i].Last.Revision != o[i].Last.Revision
+		if !c[i].SameTimeline(&o[i]) || c[i].First.Revision != o[i].First.Revision || c[i].Repaired != o[i].Repaired || earlierEndDiffers {
 			return false
 		}
 	}

@@ -34,7 +34,8 @@ type EdgeRecord struct {
 
 // SameAs reports whether both records describe the same edge in the same way. It ignores Barred and Replaced.
 func (r EdgeRecord) SameAs(o EdgeRecord) bool {
-	return r.ID == o.ID && r.Name == o.Name && r.Site == o.Site && r.Address == o.Address && r.HTTP == o.HTTP && r.Version == o.Version
+	sameEdge := r.ID == o.ID && r.Name == o.Name && r.Site == o.Site
+	return sameEdge && r.Address == o.Address && r.HTTP == o.HTTP && r.Version == o.Version
 }
 
 // CheckRemoved returns ErrRemoved if id belongs to a removed edge that had the record's name.

@@ -139,7 +139,10 @@ type Journal struct {
 func CheckJournalName(name string) error {
 	ok := name != "" && len(name) <= 64 && name[0] != '.'
 	for _, r := range name {
-		ok = ok && (('a' <= r && r <= 'z') || ('A' <= r && r <= 'Z') || ('0' <= r && r <= '9') || r == '-' || r == '_' || r == '.')
+		letter := ('a' <= r && r <= 'z') || ('A' <= r && r <= 'Z')
+		digit := '0' <= r && r <= '9'
+		punctuation := r == '-' || r == '_' || r == '.'
+		ok = ok && (letter || digit || punctuation)
 	}
 	if !ok {
 		return ErrUnknownJournal.With("%.80q is not a valid name: use 1 to 64 letters, digits, dots, dashes and underscores", name)

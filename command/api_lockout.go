@@ -86,8 +86,9 @@ func (l Lockout) Covers(c Credential, e Enrollment) bool {
 // MayCoverReplacement reports whether a certificate that l covers may belong to a replacement that a recovery has lost: l has
 // not removed the node, and the certificate follows a lockout that is missing from all. Such a node is rejected, but keeps its data.
 func (l Lockout) MayCoverReplacement(c Credential, e Enrollment, all []Lockout) bool {
-	return l.Tentative && e.Automatic && !e.Cleared.IsZero() && !slices.Contains(l.Removed, c.Node) && !slices.Contains(l.Removed, e.Predecessor) &&
-		!slices.ContainsFunc(all, func(known Lockout) bool { return known.Time.Equal(e.Cleared) })
+	followsLockout := e.Automatic && !e.Cleared.IsZero()
+	removed := slices.Contains(l.Removed, c.Node) || slices.Contains(l.Removed, e.Predecessor)
+	return l.Tentative && followsLockout && !removed && !slices.ContainsFunc(all, func(known Lockout) bool { return known.Time.Equal(e.Cleared) })
 }
 
 // LockoutRequest names the host or the site to lock out.

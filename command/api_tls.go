@@ -50,7 +50,8 @@ type Credential struct {
 // random part.
 func (c Credential) Is(h Hello) bool {
 	random, named := strings.CutPrefix(h.ID, h.Name+"-")
-	return c.Site == h.Site && (c.Node == h.ID || (c.Node == h.Name && named && !strings.Contains(random, "-")))
+	matchesName := c.Node == h.Name && named && !strings.Contains(random, "-")
+	return c.Site == h.Site && (c.Node == h.ID || matchesName)
 }
 
 // ErrLearnersCertificate returns the error for a node that cannot take part in promoting its site

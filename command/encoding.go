@@ -70,6 +70,7 @@ func decode(kind Kind, b []byte) (c Command, rest []byte, err error) {
 	if r.Err() != nil {
 		return nil, nil, r.Err()
 	}
+
 	switch kind {
 	case KindTerm:
 		c = &Term{}
@@ -178,6 +179,7 @@ func decode(kind Kind, b []byte) (c Command, rest []byte, err error) {
 	default:
 		return nil, nil, fmt.Errorf("command kind %d is not supported by this version of Holdfast", kind)
 	}
+
 	if body.Err() != nil {
 		return nil, nil, fmt.Errorf("command kind %d: %w", kind, body.Err())
 	}
@@ -324,6 +326,7 @@ func AppendResult(b []byte, r Result) []byte {
 	if r.Err == nil && r.Txn != nil && slices.ContainsFunc(r.Txn.Records, func(rec Record) bool { return rec.TTL != 0 }) {
 		has |= resultExpiry
 	}
+
 	b = append(b, has)
 	b = binary.AppendUvarint(b, r.Revision)
 	if r.Txn != nil {

@@ -103,7 +103,11 @@ func (v Verb) Writes() bool { return v.Puts() || v.Deletes() || v == VerbRenew }
 
 // Puts reports whether the verb may write a value.
 func (v Verb) Puts() bool {
-	return v == VerbSet || v == VerbCAS || v == VerbLock || v == VerbUnlock || v == VerbIncr
+	switch v {
+	case VerbSet, VerbCAS, VerbLock, VerbUnlock, VerbIncr:
+		return true
+	}
+	return false
 }
 
 // TakesTTL reports whether an operation with this verb may have a TTL.

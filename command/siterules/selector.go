@@ -56,7 +56,8 @@ func ValidateSiteSelector(selector string) error {
 func SelectsSite(selector, site string, labels Labels) bool {
 	for term := range strings.SplitSeq(selector, selectorAnd) {
 		key, value, isLabel := strings.Cut(term, "=")
-		if (isLabel && (value == "" || labels[key] != value)) || (!isLabel && !MatchSite(term, site)) {
+		lacksLabel := isLabel && (value == "" || labels[key] != value)
+		if lacksLabel || (!isLabel && !MatchSite(term, site)) {
 			return false
 		}
 	}

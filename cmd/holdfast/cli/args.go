@@ -19,6 +19,7 @@ func normalizeArgs(root *cobra.Command, args []string) (*cobra.Command, []string
 	if len(args) > 0 && strings.HasPrefix(args[0], cobra.ShellCompRequestCmd) {
 		return root, args, nil
 	}
+
 	cmd, rest := root, args
 	var global, path, pending, help []string // pending holds the flags since the last word
 	var hoistable, others []string           // pending, split into global flags and the rest
@@ -33,10 +34,12 @@ func normalizeArgs(root *cobra.Command, args []string) (*cobra.Command, []string
 			cmd, rest, pending, hoistable, others = sub, rest[1:], nil, nil, nil
 			continue
 		}
+
 		if arg == "--help" || arg == "-h" {
 			help, rest = []string{"--help"}, rest[1:]
 			continue
 		}
+
 		own, shared := lookupFlag(cmd, arg), lookupFlag(root, arg)
 		f := own
 		if f == nil {
@@ -48,6 +51,7 @@ func normalizeArgs(root *cobra.Command, args []string) (*cobra.Command, []string
 			}
 			break
 		}
+
 		n := 1
 		if takesNextArg(f, arg) && len(rest) > 1 {
 			n = 2
@@ -62,9 +66,11 @@ func normalizeArgs(root *cobra.Command, args []string) (*cobra.Command, []string
 		}
 		rest = rest[n:]
 	}
+
 	// After an unknown subcommand, report the subcommand instead of the flags that were meant for it.
 	unknown := func(arg string) bool { return isFlag(arg) && lookupFlag(cmd, arg) == nil }
-	if cmd != root && cliutil.OnlyGroups(cmd) && len(rest) > 0 && !isFlag(rest[0]) && slices.ContainsFunc(rest, unknown) {
+	wordFollows := len(rest) > 0 && !isFlag(rest[0])
+	if cmd != root && cliutil.OnlyGroups(cmd) && wordFollows && slices.ContainsFunc(rest, unknown) {
 		return cmd, nil, cliutil.WrongSubcommand(cmd, rest[0])
 	}
 	return cmd, slices.Concat(global, path, help, pending, rest), checkSingleDashes(cmd, rest)
@@ -108,7 +114,8 @@ func takesNextArg(f *pflag.Flag, arg string) bool {
 func misplacedFlag(cmd *cobra.Command, arg string) error {
 	name := flagName(arg)
 	long := strings.HasPrefix(arg, "--")
-	if (!long && len(name) > 1) || (cmd == cmd.Root() && (arg == "--version" || arg == "-v")) {
+	asksForVersion := cmd == cmd.Root() && (arg == "--version" || arg == "-v")
+	if (!long && len(name) > 1) || asksForVersion {
 		return nil
 	}
 	for _, sub := range cliutil.CommandsBelow(cmd) {

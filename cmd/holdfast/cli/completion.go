@@ -36,6 +36,7 @@ func addCompletions(cmd *cobra.Command) {
 	for _, sub := range cmd.Commands() {
 		addCompletions(sub)
 	}
+
 	if usage := strings.Fields(cmd.Use); len(usage) > 1 {
 		lists := map[string]lister{"KEY": listKeys, "PREFIX": listKeys, "SITE": listSites, "NODE": listNodes}
 		at := 0 // the position of the argument
@@ -51,6 +52,7 @@ func addCompletions(cmd *cobra.Command) {
 			}
 		}
 	}
+
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		var complete cobra.CompletionFunc
 		switch {
@@ -69,6 +71,7 @@ func addCompletions(cmd *cobra.Command) {
 		default:
 			return
 		}
+
 		// Registration fails if the flag already has a completion, which then stays.
 		_ = cmd.RegisterFlagCompletionFunc(f.Name, complete)
 	})

@@ -91,6 +91,7 @@ func helpText(cmd *cobra.Command, width int) string {
 	if current := cmd.Root().Name() + " " + cliutil.CurrentName(cmd); cmd.HasParent() && current != cmd.CommandPath() {
 		b.WriteString(reflow(fmt.Sprintf("%q is now %q. The earlier name keeps working.", cmd.CommandPath(), current), width) + "\n")
 	}
+
 	summary, details := splitDescription(cmd)
 	b.WriteString(reflow(summary, width))
 	b.WriteString("\nUsage:\n")
@@ -106,6 +107,7 @@ func helpText(cmd *cobra.Command, width int) string {
 	if details != "" {
 		b.WriteString("\n" + reflow(details, width))
 	}
+
 	for _, g := range groupedCommands(cmd) {
 		var rows [][2]string
 		for _, sub := range g.commands {
@@ -113,6 +115,7 @@ func helpText(cmd *cobra.Command, width int) string {
 		}
 		b.WriteString("\n" + g.title + ":\n" + columns(rows, cmd.Commands()[0].NamePadding(), width))
 	}
+
 	for _, section := range flagSections(cmd) {
 		if section.Title == cliutil.ConnectionFlags && cmd.HasParent() {
 			b.WriteString("\n" + reflow(section.Title+`: --http-addr, --token and others; see "holdfast --help".`, width))
@@ -132,6 +135,7 @@ func helpText(cmd *cobra.Command, width int) string {
 		}
 		b.WriteString("\n" + section.Title + ":\n" + columns(rows, max(widest, 6), width))
 	}
+
 	if cmd.HasAvailableSubCommands() {
 		b.WriteString("\n" + reflow(fmt.Sprintf(`Run "%s COMMAND --help" for the help of a command.`, cmd.CommandPath()), width))
 	}

@@ -51,6 +51,7 @@ func (r *release) writeImage(to, goarch string, program []byte) error {
 	if err != nil {
 		return err
 	}
+
 	image, err := mutate.ConfigFile(empty.Image, &v1.ConfigFile{
 		OS: "linux", Architecture: goarch, Created: v1.Time{Time: r.date}, RootFS: v1.RootFS{Type: "layers"},
 		Config: v1.Config{
@@ -71,6 +72,7 @@ func (r *release) writeImage(to, goarch string, program []byte) error {
 	if image, err = mutate.AppendLayers(image, layer); err != nil {
 		return err
 	}
+
 	tag, err := name.NewTag("holdfast:" + strings.ReplaceAll(r.version, "+", "_"))
 	if err != nil {
 		return err

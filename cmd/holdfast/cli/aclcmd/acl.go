@@ -120,11 +120,13 @@ responds, or for the site in --site.`,
 	}
 	cmd.Flags().StringVar(&resource, "resource", resource, "resource type of NAME: key, key_prefix, session, agent, operator or acl")
 	cmd.Flags().StringVar(&site, "site", "", "`name` of the site at which to check the token (default: the site of the node)")
+
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		accessor, err := resolveToken(cmd.Context(), conn, c, args[0])
 		if err != nil {
 			return err
 		}
+
 		asked := client.Permission{Resource: resource, Access: args[1], Segment: strings.Join(args[2:], "")}
 		answers, _, err := c.AuthorizeAt(cmd.Context(), site, accessor, asked)
 		if err != nil {
@@ -133,6 +135,7 @@ responds, or for the site in --site.`,
 		if len(answers) != 1 {
 			return errors.New("the node's response contains no result")
 		}
+
 		a, answer := answers[0], "no"
 		if a.Allow {
 			answer = "yes"
@@ -146,6 +149,7 @@ responds, or for the site in --site.`,
 		case site != "":
 			answer += " at site " + a.Site
 		}
+
 		why := cmp.Or(a.Why, "no rule matches")
 		if err := conn.Line(cmd, a, "%s: %s", answer, why); err != nil || a.Allow {
 			return err

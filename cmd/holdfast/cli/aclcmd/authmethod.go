@@ -66,6 +66,7 @@ func newMethodWrite(update bool, cmd *cobra.Command) *cobra.Command {
 	scope := fs.String("token-scope", "", "`scope` in which tokens are valid: cluster, or site for only the site of the login (default cluster)")
 	rate := fs.Float64("token-rate-limit", 0, "`requests` per second that each node serves for one JWT subject; 0 means no limit")
 	jwksFile := fs.String("jwks-file", "", "`file` with a JSON Web Key Set, whose keys become the configuration's JWTValidationPubKeys")
+
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) (err error) {
 		m, write, done := client.AuthMethod{Name: args[0], Type: "jwt"}, c.CreateAuthMethod, "created"
 		if update {
@@ -74,6 +75,7 @@ func newMethodWrite(update bool, cmd *cobra.Command) *cobra.Command {
 			}
 			write, done = c.UpdateAuthMethod, "updated"
 		}
+
 		oldScope := m.TokenScope
 		if len(args) == 2 {
 			if m.Config, err = readMethodConfig(cmd, args[1]); err != nil {
@@ -90,6 +92,7 @@ func newMethodWrite(update bool, cmd *cobra.Command) *cobra.Command {
 				cliutil.Warner(cmd)(fmt.Sprintf("this host cannot fetch the issuer's keys, and logins fail unless the voters can: %v", err))
 			}
 		}
+
 		cliutil.SetIfGiven(cmd, "description", &m.Description, *description)
 		cliutil.SetIfGiven(cmd, "token-name-format", &m.TokenNameFormat, *nameFormat)
 		cliutil.SetIfGiven(cmd, "max-token-ttl", &m.MaxTokenTTL, client.Duration(*ttl))
@@ -100,6 +103,7 @@ func newMethodWrite(update bool, cmd *cobra.Command) *cobra.Command {
 			}
 			m.TokenScope = *scope
 		}
+
 		if m, _, err = putChecked(cmd, write, m); err != nil {
 			return err
 		}

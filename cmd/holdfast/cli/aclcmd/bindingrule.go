@@ -50,6 +50,7 @@ func newBindingWrite(cmd *cobra.Command, method *string) *cobra.Command {
 	selector := fs.String("selector", "", "`expression` that the claims must match (default: every login matches)")
 	bindType := fs.String("bind-type", "", "`type` of the rule: role, policy or root")
 	bindName := fs.String("bind-name", "", "`name` of the role or the policy, or the root prefix")
+
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) (err error) {
 		b, done := client.BindingRule{AuthMethod: *method}, "created"
 		if len(args) > 0 {
@@ -60,10 +61,12 @@ func newBindingWrite(cmd *cobra.Command, method *string) *cobra.Command {
 		} else if *method == "" || *bindType == "" || *bindName == "" {
 			return problem.New("specify all three", "--method, --bind-type or --bind-name is missing")
 		}
+
 		cliutil.SetIfGiven(cmd, "description", &b.Description, *description)
 		cliutil.SetIfGiven(cmd, "selector", &b.Selector, *selector)
 		cliutil.SetIfGiven(cmd, "bind-type", &b.BindType, *bindType)
 		cliutil.SetIfGiven(cmd, "bind-name", &b.BindName, *bindName)
+
 		if err := checkPlaceholderSupport(cmd.Context(), c, *selector, *bindName); err != nil {
 			return err
 		}
@@ -74,6 +77,7 @@ func newBindingWrite(cmd *cobra.Command, method *string) *cobra.Command {
 		if err != nil {
 			return err
 		}
+
 		if b, _, err = putChecked(cmd, c.PutBindingRule, b); err != nil {
 			return err
 		}

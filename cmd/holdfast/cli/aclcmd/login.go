@@ -60,6 +60,7 @@ To let them start while their site is cut off, give them that file as
 				}
 				how.Meta[key] = value
 			}
+
 			switch {
 			case how.AuthMethod == "" || how.BearerTokenFile == "":
 				return problem.New("specify the auth method, and the file with the JWT", "--method or --bearer-token-file is missing")
@@ -68,12 +69,14 @@ To let them start while their site is cut off, give them that file as
 			case renew && sink == "":
 				return problem.New("specify the file that is to be kept up to date", "--renew needs --token-sink-file")
 			}
+
 			conn.AuthMethod = how.AuthMethod
 			c, err := conn.Open()
 			if err != nil {
 				return err
 			}
 			defer c.Close()
+
 			if sink == "" {
 				t, _, err := c.Login(cmd.Context(), how)
 				if err != nil {
@@ -81,6 +84,7 @@ To let them start while their site is cut off, give them that file as
 				}
 				return conn.Line(cmd, t, "%s", t.SecretID)
 			}
+
 			if err := guardUnrelatedSink(cmd, sink); err != nil {
 				return err
 			}
@@ -96,6 +100,7 @@ To let them start while their site is cut off, give them that file as
 				return remaining, conn.Line(cmd, t, "wrote token %s to %s; it expires at %s",
 					t.AccessorID, sink, t.ExpirationTime.Local().Format(time.DateTime))
 			}
+
 			life, err := login()
 			if !renew || (err != nil && !cliutil.IsUnavailable(err)) {
 				return err
@@ -107,6 +112,7 @@ To let them start while their site is cut off, give them that file as
 			return nil
 		},
 	}
+
 	fs := cmd.Flags()
 	fs.StringVar(&method, "method", "", "`name` of the auth method (default: --auth-method)")
 	fs.StringVar(&sink, "token-sink-file", "", "`file` to write the secret to instead of printing it; a new file has mode 0600")
@@ -196,6 +202,7 @@ func awaitTokenStored(cmd *cobra.Command, conn *cliutil.Conn, address, path stri
 	if secret == "" {
 		return nil
 	}
+
 	conf, _, err := conn.Secure()
 	if err != nil {
 		return err
@@ -205,6 +212,7 @@ func awaitTokenStored(cmd *cobra.Command, conn *cliutil.Conn, address, path stri
 		return err
 	}
 	defer node.Close()
+
 	renew, _ := cmd.Flags().GetBool("renew")
 	began, warned, left := time.Now(), false, next.ExpirationTime.Sub(next.CreateTime)
 	for backoff := (retry.Backoff{Min: 50 * time.Millisecond, Max: time.Second}); ; {
@@ -217,6 +225,7 @@ func awaitTokenStored(cmd *cobra.Command, conn *cliutil.Conn, address, path stri
 		default:
 			left = min(left, old.ExpirationTime.Sub(next.CreateTime)) // Both times are from the leader's clock.
 		}
+
 		switch waited := time.Since(began); {
 		case waited >= left-min(left/2, time.Minute): // The file's readers need time to notice the change.
 			return nil
@@ -229,6 +238,7 @@ func awaitTokenStored(cmd *cobra.Command, conn *cliutil.Conn, address, path stri
 			cliutil.Warner(cmd)(path + " keeps its token while that is valid, because " + late.Error())
 			warned = true
 		}
+
 		if !backoff.Wait(cmd.Context()) {
 			return context.Cause(cmd.Context())
 		}

@@ -83,6 +83,7 @@ is "-". Rules use Consul's syntax, in HCL or JSON. The longest match wins:
 			if err != nil {
 				return err
 			}
+
 			names := []string{rules}
 			if parsed, _, err := acl.Parse(rules); err == nil { // a comment may mention {site}
 				names = nil
@@ -93,6 +94,7 @@ is "-". Rules use Consul's syntax, in HCL or JSON. The longest match wins:
 			if err := checkPlaceholderSupport(cmd.Context(), c, names...); err != nil {
 				return err
 			}
+
 			p, found, err := findPolicy(cmd, c, args[0])
 			if err != nil {
 				return err
@@ -102,12 +104,14 @@ is "-". Rules use Consul's syntax, in HCL or JSON. The longest match wins:
 			if p, _, err = putChecked(cmd, c.PutPolicy, p); err != nil {
 				return err
 			}
+
 			for _, w := range p.Warnings {
 				_, _ = fmt.Fprintln(cmd.ErrOrStderr(), w)
 			}
 			if strings.Contains(p.Rules, "deny") {
 				warnOfMirroredSecrets(cmd, c)
 			}
+
 			done := "created"
 			if found {
 				done = "updated"
@@ -115,6 +119,7 @@ is "-". Rules use Consul's syntax, in HCL or JSON. The longest match wins:
 			return conn.Line(cmd, p, "%s policy %s", done, p.Name)
 		},
 	}
+
 	cmd.Flags().StringVar(&description, "description", "", "description of the policy")
 	addAllowExpose(cmd)
 	conn.Add(cmd)

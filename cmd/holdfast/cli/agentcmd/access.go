@@ -108,7 +108,8 @@ func (c *Config) checkExposure(flags *pflag.FlagSet, strict bool) error {
 		c.Warnings = append(c.Warnings, cliutil.Explain(err))
 	}
 	// This is never fatal, because the cluster's ACL mode is not known yet.
-	if c.Role.MayVote() && reachable(c.HTTPS) && !c.ACL.Enabled && c.TLS.ClientCAFile == "" && len(c.Access.Clients.Allow) == 0 {
+	admitsAnyClient := !c.ACL.Enabled && c.TLS.ClientCAFile == "" && len(c.Access.Clients.Allow) == 0
+	if c.Role.MayVote() && reachable(c.HTTPS) && admitsAnyClient {
 		c.Warnings = append(c.Warnings, fmt.Sprintf("unless the cluster enforces ACLs, any host that reaches %s can read and write all keys; add --acl, --client-ca or --allow-clients",
 			c.HTTPS))
 	}

@@ -159,6 +159,7 @@ override variables, and variables override the file.`,
 			if !cmd.Flags().Changed("tls-cert-lifetime") {
 				cfg.TLS.Lifetime = 0 // doctor tells the default from a choice
 			}
+
 			if err == nil && cfg.Role == command.RoleEdge {
 				err = cfg.checkEdge(cmd.Flags())
 			}
@@ -172,6 +173,7 @@ override variables, and variables override the file.`,
 			if err != nil || f.validate {
 				return err
 			}
+
 			ctx := cmd.Context()
 			cfg.ConfigFile = f.config
 			if cfg.ConfigFile == "" {
@@ -181,10 +183,12 @@ override variables, and variables override the file.`,
 			if f.withParent {
 				ctx = cancelOnEOF(ctx, cmd.InOrStdin())
 			}
+
 			// Status 2 means that no node responded, which does not apply to the agent.
 			return cliutil.WithStatus(1, run(ctx, cfg))
 		},
 	}
+
 	f.add(cmd.Flags())
 	return cmd
 }

@@ -26,6 +26,7 @@ func (f *agentFlags) add(flags *pflag.FlagSet) {
 		fs.StringVar(&f.config, "config", "", "configuration `file` (.yaml, .toml or .json)")
 		fs.BoolVar(&f.validate, "validate", false, "check the settings and exit without starting the node")
 	})
+
 	cliutil.InSection(flags, "Cluster flags", func(fs *pflag.FlagSet) {
 		fs.BoolVar(&f.Strict, "strict", false, "stop at a likely mistake: a forgotten safeguard, or an empty cluster in place of one whose nodes still call")
 		fs.IntVar(&f.BootstrapExpect, "bootstrap-expect", 0, "number of voters that form a new cluster: 1, 3 or 5")
@@ -39,6 +40,7 @@ func (f *agentFlags) add(flags *pflag.FlagSet) {
 		fs.DurationVar(&f.LeaderHoldOff, "leader-hold-off", node.DefaultLeaderHoldOff,
 			"time that a voter with a higher priority must be healthy and in sync before this node transfers leadership to it")
 	})
+
 	cliutil.InSection(flags, "Network flags", func(fs *pflag.FlagSet) {
 		fs.StringVar(&f.HTTP, "http", "127.0.0.1:8500", "listen `address` of the client port")
 		fs.StringVar(&f.HTTPS, "https", "", "listen `address` of the client port for HTTPS; needs --tls")
@@ -49,6 +51,7 @@ func (f *agentFlags) add(flags *pflag.FlagSet) {
 		fs.StringVar(&f.AdvertiseRaft, "advertise-raft", "", "`address` at which other nodes reach this node (default: --raft)")
 		fs.StringVar(&f.requiredHost, "require-host", "", "host `name` that must resolve to this host when the node first starts")
 	})
+
 	cliutil.InSection(flags, "TLS flags", func(fs *pflag.FlagSet) {
 		nodeflags.AddTLSFlags(fs, &f.tlsMode, &f.TLS)
 		fs.BoolVar(&f.requireTLS, "require-tls", false,
@@ -60,11 +63,13 @@ func (f *agentFlags) add(flags *pflag.FlagSet) {
 		fs.StringSliceVar(&f.removedSafeguards, "remove-safeguard", nil,
 			"`names` of flags that the node had and now lacks on purpose: client-ca, allow-clients, allow-nodes or require-tls")
 	})
+
 	cliutil.InSection(flags, "ACL and audit flags", func(fs *pflag.FlagSet) {
 		fs.BoolVar(&f.ACL.Enabled, "acl", false, "enable ACLs; create the first token with holdfast acl bootstrap")
 		fs.StringVar(&f.aclDefault, "acl-default", "", "`policy` for requests that no ACL rule matches: deny or allow (default: deny)")
 		fs.StringVar(&f.AuditLog, "audit-log", "", "`file` to which denied requests and operator actions are logged as JSON lines")
 	})
+
 	cliutil.InSection(flags, "Access and rate limit flags", func(fs *pflag.FlagSet) {
 		fs.StringSliceVar(&f.allowClients, "allow-clients", nil, "CIDR `ranges` that may connect to the client ports, such as 10.0.0.0/8 (default: all)")
 		fs.StringSliceVar(&f.allowNodes, "allow-nodes", nil, "CIDR `ranges` that may connect to the peer port (default: all)")
@@ -75,6 +80,7 @@ func (f *agentFlags) add(flags *pflag.FlagSet) {
 			"maximum number of connections from one client address; 0 means no limit")
 		fs.Float64Var(&f.Access.Clients.Rate, "rate-per-address", 0, "maximum requests per second from one client address; 0 means no limit")
 	})
+
 	cliutil.InSection(flags, "Request flags", func(fs *pflag.FlagSet) {
 		fs.Var(&f.maxValue, "max-value", "maximum size of a value, 1KiB to 32MiB")
 		fs.Var(&f.maxDataSize, "max-data-size", "quota for the total size of keys and values; 0 means no limit")
@@ -85,6 +91,7 @@ func (f *agentFlags) add(flags *pflag.FlagSet) {
 		fs.Var(&f.sessionBytes, "session-bytes", "total size of sessions and lock waiters that ACL tokens share, 1MiB to 4GiB")
 		fs.Var(&f.onceBytes, "idempotency-bytes", "maximum total size of the kept results of writes with idempotency keys, 1MiB to 4GiB")
 	})
+
 	cliutil.InSection(flags, "History and replication flags", func(fs *pflag.FlagSet) {
 		fs.DurationVar(&f.History.Age, "history-age", node.DefaultHistory.Age, "minimum time for which changes are kept in the history")
 		fs.Uint64Var(&f.History.Changes, "history-changes", node.DefaultHistory.Changes, "minimum number of changes that are kept in the history")
@@ -94,6 +101,7 @@ func (f *agentFlags) add(flags *pflag.FlagSet) {
 		fs.Var(&f.catchUpRate, "catchup-rate", "bandwidth limit for all state transfers that this node sends, in bytes per second; 0 means no limit")
 		fs.Var(&f.wanRate, "wan-rate", "bandwidth limit for replication and state transfers to each other site, in bytes per second; 0 means no limit")
 	})
+
 	cliutil.InSection(flags, "Disk flags", func(fs *pflag.FlagSet) {
 		fs.StringVar(&f.LogStore, "log-store", "wal", "storage `format` of the Raft log: wal or boltdb")
 		fs.DurationVar(&f.ScrubPeriod, "scrub-period", 24*time.Hour, "period in which all stored data is checked for corruption; 0 disables the check")
@@ -105,6 +113,7 @@ func (f *agentFlags) add(flags *pflag.FlagSet) {
 		fs.DurationVar(&f.StandbyAfter, "standby-after", 30*time.Second,
 			"time for which the disk of --data-dir must be stalled before the node switches to --standby-data-dir")
 	})
+
 	cliutil.InSection(flags, "Logging, tracing and process flags", func(fs *pflag.FlagSet) {
 		fs.StringVar(&f.logLevel, "log-level", "info", "log `level`: trace, debug, info, warn or error")
 		fs.StringVar(&f.logFormat, "log-format", "text", "log `format`: text or json")
@@ -115,6 +124,7 @@ func (f *agentFlags) add(flags *pflag.FlagSet) {
 		fs.StringVar(&f.FaultSwitch, "fault-switch", "", "Unix socket through which tests cut this node off")
 		fs.BoolVar(&f.withParent, "with-parent", false, "stop when standard input is closed")
 	})
+
 	flags.Lookup("fault-switch").Hidden = true
 	flags.Lookup("with-parent").Hidden = true
 }

@@ -33,6 +33,7 @@ func WatchConfig(ctx context.Context, cfg Config, live *atomic.Pointer[agent.Acc
 		signal.Notify(reload, syscall.SIGHUP)
 	}
 	defer signal.Stop(reload)
+
 	args, _ := ctx.Value(cliutil.ArgsKey{}).([]string)
 	// The zero value forces a first reload, because the file may have changed since startup.
 	var seen fileStamp
@@ -45,6 +46,7 @@ func WatchConfig(ctx context.Context, cfg Config, live *atomic.Pointer[agent.Acc
 		case <-ctx.Done():
 			return
 		}
+
 		now := stamp(cfg.ConfigFile)
 		if now == seen {
 			continue
@@ -55,6 +57,7 @@ func WatchConfig(ctx context.Context, cfg Config, live *atomic.Pointer[agent.Acc
 			log.Warn("the new configuration is invalid; keeping the previous one", "error", err)
 			continue
 		}
+
 		if access := next.Access; !reflect.DeepEqual(access, *live.Load()) {
 			live.Store(&access)
 			log.Info("applied new access settings")
@@ -64,11 +67,13 @@ func WatchConfig(ctx context.Context, cfg Config, live *atomic.Pointer[agent.Acc
 				}
 			}
 		}
+
 		if next.LogLevel != cfg.LogLevel {
 			cfg.LogLevel = next.LogLevel
 			loggers.SetLevel(cfg.LogLevel)
 			log.Info("changed the log level", "level", cfg.LogLevel)
 		}
+
 		for _, warning := range next.Warnings {
 			if !slices.Contains(cfg.Warnings, warning) {
 				log.Warn(warning)
@@ -78,6 +83,7 @@ func WatchConfig(ctx context.Context, cfg Config, live *atomic.Pointer[agent.Acc
 			cfg.Safeguards = next.Safeguards
 			cfg.recordSafeguards(log)
 		}
+
 		next.Access, cfg.Warnings = cfg.Access, next.Warnings
 		if !reflect.DeepEqual(next, cfg) {
 			log.Warn("some changed settings take effect only after a restart")

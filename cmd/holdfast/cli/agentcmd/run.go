@@ -26,6 +26,7 @@ func Run(ctx context.Context, cfg Config) error {
 	if err := cfg.checkHost(); err != nil {
 		return err
 	}
+
 	ceiling := memoryCeiling(memlimit.FromCgroup)
 	if cfg.Role == command.RoleEdge {
 		saveMemory(ceiling)
@@ -38,6 +39,7 @@ func Run(ctx context.Context, cfg Config) error {
 		// log rotation that wants a reload, as Consul does one.
 		signal.Ignore(syscall.SIGHUP)
 	}
+
 	host := agent.Host{Log: logOutput(os.Stderr)}
 	host.Loggers = agent.NewLoggers(cfg.Config, host)
 	if cfg.ignoredDataDir != "" {
@@ -47,6 +49,7 @@ func Run(ctx context.Context, cfg Config) error {
 	for _, warning := range cfg.Warnings {
 		host.Loggers.Node.Warn(warning)
 	}
+
 	if cfg.Tracing.Endpoint != "" {
 		stop, err := startTracing(cfg, &host)
 		if err != nil {
@@ -54,6 +57,7 @@ func Run(ctx context.Context, cfg Config) error {
 		}
 		defer stop()
 	}
+
 	supervisor := &notifier{ctx: ctx, isEdge: cfg.Role == command.RoleEdge}
 	host.Waiting = supervisor.waiting
 	if os.Getenv("NOTIFY_SOCKET") != "" {
@@ -67,12 +71,14 @@ func Run(ctx context.Context, cfg Config) error {
 			go supervisor.serveReadiness(l)
 		}
 	}
+
 	// The node owns its data directory once it serves. A later run must not undo the record of a reload.
 	record := sync.OnceFunc(func() { cfg.recordSafeguards(host.Loggers.Node) })
 	host.Serving = func(status func() nodestatus.NodeStatus) func() {
 		record()
 		return supervisor.serving(status)
 	}
+
 	if cfg.FaultSwitch != "" {
 		lines := cutnet.New(cutnet.Config{Name: cfg.Node, Site: cfg.Site, Handshake: transport.ParseHandshake})
 		orders, err := devcluster.ServeFaultSwitch(cfg.FaultSwitch, lines.Cut)
@@ -82,12 +88,14 @@ func Run(ctx context.Context, cfg Config) error {
 		defer func() { _ = orders.Close() }()
 		host.Between = lines.Over
 	}
+
 	if cfg.ConfigFile != "" {
 		var live atomic.Pointer[agent.Access]
 		live.Store(&cfg.Access)
 		host.Access = live.Load
 		go WatchConfig(ctx, cfg, &live, host.Loggers)
 	}
+
 	return agent.Run(ctx, cfg.Config, host)
 }
 

@@ -209,6 +209,7 @@ func (c *Config) checkAddresses() error {
 	if err := checkAddress("--raft", c.Raft, false); err != nil {
 		return err
 	}
+
 	switch {
 	case c.HTTP == "" && c.HTTPS == "":
 		return problem.New("set --https, or remove the empty --http", "clients could not reach this node: --http and --https are both empty")
@@ -219,6 +220,7 @@ func (c *Config) checkAddresses() error {
 	case c.HTTPS == c.HTTP:
 		return problem.New("choose another port for one of them", "--https and --http are both %s", c.HTTP)
 	}
+
 	if c.AdvertiseRaft == "" {
 		if anyHost(c.Raft) {
 			return problem.New("set --advertise-raft to the address at which other nodes reach this node",
@@ -237,6 +239,7 @@ func (c *Config) checkAddresses() error {
 			return err
 		}
 	}
+
 	c.Join = slices.DeleteFunc(c.Join, func(a string) bool { return strings.TrimSpace(a) == "" })
 	for i, a := range c.Join {
 		c.Join[i] = strings.TrimSpace(a)

@@ -46,7 +46,8 @@ const reportLimit = 3 * time.Second
 func awaitBackup(ctx context.Context, c *client.Client, limit time.Duration, done func(b *command.Backup, waited time.Duration) bool) (command.Backup, error) {
 	for began := time.Now(); ; {
 		b, err := c.Backup(ctx)
-		if waited := time.Since(began); err != nil || waited >= limit || (b.Settings == nil && len(b.UnrecordedMoves) == 0) || done(&b, waited) {
+		stopped := b.Settings == nil && len(b.UnrecordedMoves) == 0
+		if waited := time.Since(began); err != nil || waited >= limit || stopped || done(&b, waited) {
 			return b, err
 		}
 		if !retry.Sleep(ctx, 200*time.Millisecond) {
@@ -114,6 +115,7 @@ means that the settings are stored.`,
 		if err != nil {
 			return err
 		}
+
 		s := mergeBackupSettings(cmd, b.Settings, &given)
 		if s.To == "" {
 			return problem.New("specify "+LocationHelp, "--to is missing")
@@ -126,6 +128,7 @@ means that the settings are stored.`,
 		if err := storeBackup(cmd, c, s, b.ModifyIndex, yes); err != nil {
 			return err
 		}
+
 		before := b
 		if b, err = awaitBackup(ctx, c, wait, func(b *command.Backup, waited time.Duration) bool {
 			if b = ignoringPlacement(*b); b.Journal != nil && b.Journal.Problem != "" {
@@ -133,17 +136,20 @@ means that the settings are stored.`,
 				// still be using the previous settings.
 				return waited > reportLimit
 			}
-			return b.Check != nil && b.Journal != nil && b.Journal.State == "level" && (len(b.UnrecordedMoves) == 0 || waited > reportLimit)
+			upToDate := b.Journal != nil && b.Journal.State == "level"
+			return b.Check != nil && upToDate && (len(b.UnrecordedMoves) == 0 || waited > reportLimit)
 		}); err != nil {
 			return err
 		}
 		explainBackupChange(cmd, &before, &b)
+
 		if err := printBackup(cmd, conn, &b); err != nil || wait == 0 {
 			return err
 		}
 		if err := backupProblem(ignoringPlacement(b)); err != nil || b.Settings == nil || b.Check != nil {
 			return err
 		}
+
 		// The writer's last report may be about the previous settings.
 		const later = "run holdfast backup status later, or repeat the command with a longer --wait"
 		if b.Node == "" || b.Journal.SilentSeconds > reportLimit.Seconds() {
@@ -152,6 +158,7 @@ means that the settings are stored.`,
 		cliutil.Warner(cmd)("the backup has not been checked with these settings yet; " + later)
 		return nil
 	})
+
 	flags := cmd.Flags()
 	flags.StringVar(&given.To, "to", "", "location of the backup: "+LocationHelp+"; the nodes must be able to reach it")
 	flags.StringVar(&given.Keep, "keep", "", "retention period for point-in-time recovery (default 30d)")
@@ -235,6 +242,7 @@ func newBackupOff() *cobra.Command {
 				action = cliutil.Printable("stop the backup to " + before.Settings.To)
 			}
 		}
+
 		stop := func(ctx context.Context) error { return c.SetBackup(ctx, nil) }
 		err := review.Run(cmd, action, func(ctx context.Context) error {
 			if unread != nil {
@@ -245,6 +253,7 @@ func newBackupOff() *cobra.Command {
 		if err != nil {
 			return err
 		}
+
 		b, err := awaitBackup(ctx, c, reportLimit, func(b *command.Backup, _ time.Duration) bool { return b.Settings != nil })
 		if err != nil {
 			return err
@@ -255,6 +264,7 @@ func newBackupOff() *cobra.Command {
 		}
 		return printBackup(cmd, conn, &b)
 	})
+
 	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
 	review.AddFlags(cmd, nil)
 	return cmd

@@ -122,6 +122,7 @@ func (r checkReport) print(w io.Writer) error {
 	if r.Notes > 0 {
 		result += ", " + units.Plural(r.Notes, "note")
 	}
+
 	if err := cliutil.Table(w, [][]string{
 		{"Node", r.ID},
 		{"Log", log},
@@ -132,6 +133,7 @@ func (r checkReport) print(w io.Writer) error {
 	}); err != nil || len(r.Found) == 0 {
 		return err
 	}
+
 	rows := [][]string{{"FINDING", "FILE", "TABLE", "AT", "WHAT"}}
 	var hints []string
 	for _, p := range r.Found {
@@ -144,6 +146,7 @@ func (r checkReport) print(w io.Writer) error {
 			hints = append(hints, hint)
 		}
 	}
+
 	out := bufio.NewWriter(w) // keeps the first write error for Flush
 	fmt.Fprintln(out)
 	_ = cliutil.Table(out, rows)

@@ -171,6 +171,7 @@ the files to quarantine, asks for confirmation, quarantines them and exits.`,
 		Example: `  holdfast backup journal --name offsite --to s3://backups/journal --keep 30d
   holdfast backup journal --repair --to /srv/journal`,
 	}
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		switch {
 		case cmd.Flags().NFlag() == 0:
@@ -192,6 +193,7 @@ the files to quarantine, asks for confirmation, quarantines them and exits.`,
 		if err := checkRetention(cmd, cfg.Keep, cfg.BaseEvery); err != nil {
 			return err
 		}
+
 		c, err := conn.Open()
 		if err != nil {
 			return err
@@ -200,6 +202,7 @@ the files to quarantine, asks for confirmation, quarantines them and exits.`,
 			return err
 		}
 		cfg.IdentityFile = files.IdentityFile
+
 		if err := checkEncryption(cmd, &cfg); err != nil {
 			return err
 		}
@@ -210,6 +213,7 @@ the files to quarantine, asks for confirmation, quarantines them and exits.`,
 			return err
 		}
 		warnOfMovedJournal(cmd, c, &cfg)
+
 		cfg.Source, cfg.Log = c, hclog.New(&hclog.LoggerOptions{Name: cfg.Name, Output: cmd.ErrOrStderr(), JSONFormat: conn.JSON})
 		cfg.Log.Info("following", "nodes", strings.Join(c.Addresses(), ","), "to", files.Location)
 		w := journal.NewWriter(cfg)
@@ -218,6 +222,7 @@ the files to quarantine, asks for confirmation, quarantines them and exits.`,
 		cfg.Log.Info("stopped", "revision", ack.Durable.Revision)
 		return nil
 	}
+
 	conn.Add(cmd)
 	files.addRecipients(cmd)
 	files.AddIdentity(cmd)

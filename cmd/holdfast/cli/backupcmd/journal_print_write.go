@@ -54,17 +54,20 @@ before the following changes, and the command then fails.`,
 			if err = cmp.Or(wrong, err); err != nil {
 				return err
 			}
+
 			files.Location = args[0]
 			r, err := files.Open(cmd.Context())
 			if err != nil {
 				return err
 			}
 			defer r.Close()
+
 			_, incomplete := r.Newest()
 			if len(r.Spans) == 0 || errors.Is(incomplete, command.ErrNoPointInTime) {
 				return incomplete
 			}
 			lost.WarnIfEndUnknown(cmd.ErrOrStderr(), r)
+
 			cliutil.ProtectOutput(cmd)
 			warn := sync.OnceFunc(func() {
 				cliutil.Warner(cmd)("the listing omits the source's ACL mode and mirrors, so a restore from it cannot check them; set " +
@@ -82,6 +85,7 @@ before the following changes, and the command then fails.`,
 			}), r.Err(), incomplete)
 		},
 	}
+
 	files.AddIdentity(cmd)
 	files.AddTimeline(cmd)
 	flags := cmd.Flags()
@@ -109,12 +113,14 @@ func printJournal(
 		if r.Timeline != 0 && s.Timeline.Number != r.Timeline {
 			continue
 		}
+
 		if started && wanted(first.Time) {
 			if err := show(client.Change{Index: first.Revision, Op: opReset, Time: first.Time}, journalMarks{journalCoverage: covered}); err != nil {
 				return err
 			}
 		}
 		started, covered.Partial = true, first.Time.Before(from)
+
 		for _, base := range s.Bases {
 			if base.To.Time.Before(from) {
 				first = base.To
@@ -124,6 +130,7 @@ func printJournal(
 		if withSource {
 			covered.readSource(ctx, r, start, to)
 		}
+
 		var session string // of the current change, before it is marked
 		marked := snapfile.MarkEphemeral(snapfile.Under(&prefix, func(c *command.Change) error {
 			ch := client.Change{Index: c.At.Revision, Op: client.OpPut, Record: c.Record, Time: c.Wall.UTC(), Author: command.DecodeAuthor(c.Author)}
@@ -140,6 +147,7 @@ func printJournal(
 			session = c.Record.Session
 			return marked(c)
 		}
+
 		_, err := r.Replay(ctx, start, s.Last.Revision, nil, each)
 		if err == nil && r.Err() != nil && (to.IsZero() || to.After(s.Last.Time)) {
 			err = r.ReplayOrphans(ctx, i, func(end command.PointInTime) error {
@@ -261,6 +269,7 @@ func readChanges(in io.Reader, covered *joinedCoverage) iter.Seq2[command.Change
 			if err != nil {
 				err = problem.New("see holdfast backup journal write --help for the format", "change %d: %w", n, err)
 			}
+
 			covered.add(line)
 			var session string
 			if line.Ephemeral && op == client.OpPut {
@@ -295,6 +304,6 @@ func nextChange(lines *json.Decoder) (line journalChange, err error) {
 
 // reachableKey reports whether key can be addressed through the HTTP API.
 func reachableKey(key string) bool {
-	return key != "" && len(key) <= command.MaxKey && cliutil.Printable(key) == key &&
-		!strings.Contains("/"+key+"/", "/./") && !strings.Contains("/"+key+"/", "/../")
+	hasDotSegment := strings.Contains("/"+key+"/", "/./") || strings.Contains("/"+key+"/", "/../")
+	return key != "" && len(key) <= command.MaxKey && cliutil.Printable(key) == key && !hasDotSegment
 }

@@ -29,12 +29,14 @@ status" lists the prefixes.`,
   holdfast backup require terraform/ --remove`,
 		Args: cliutil.Args(1, 1),
 	}
+
 	fs := cmd.Flags()
 	journaled := fs.String("journaled", command.BackupJournal, "journals that must have each write on disk: a,b for both, or 2:a,b,c for any two")
 	wait := fs.Duration("wait", command.DefaultJournalWait, "maximum time that a write waits for the journals, up to 10s")
 	remove := fs.Bool("remove", false, "let writes under the prefix respond without waiting")
 	all := fs.Bool("all", false, "allow an empty prefix, which covers all keys")
 	review.AddFlags(cmd, nil)
+
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		ctx, prefix := cmd.Context(), args[0]
 		switch {
@@ -48,6 +50,7 @@ status" lists the prefixes.`,
 			}
 			return conn.Line(cmd, command.JournalRequirement{Prefix: prefix}, "removed the requirement of %q", prefix)
 		}
+
 		b, err := c.Backup(ctx)
 		if err != nil {
 			return err
@@ -60,17 +63,20 @@ status" lists the prefixes.`,
 		}
 		cliutil.SetIfGiven(cmd, "journaled", &r.Journaled, *journaled)
 		cliutil.SetIfGiven(cmd, "wait", &r.Wait, wait.String())
+
 		if len(b.Unshared) > 0 {
 			cliutil.Warner(cmd)(backupcoverage.DescribeUnshared(b.Unshared) + "; " + command.SharedAccessRemedy)
 		}
 		if err := checkWriterVersions(cmd, c, r); err != nil {
 			return err
 		}
+
 		if err := review.Run(cmd, "", func(ctx context.Context) error {
 			return cliutil.IfUnchanged(ctx, b.RequiredIndex, func(ctx context.Context) error { return c.SetJournalRequirement(ctx, r) })
 		}); err != nil {
 			return err
 		}
+
 		if keys, _, err := c.Count(ctx, prefix); err == nil && keys == 0 {
 			fmt.Fprintf(cmd.ErrOrStderr(), "note: %q has no keys yet\n", prefix)
 		}

@@ -46,7 +46,8 @@ func Interactive(cmd *cobra.Command) bool {
 
 // Attended reports whether a person can see and answer a prompt. A service may have a terminal that no person watches.
 func Attended(cmd *cobra.Command) bool {
-	return !AllSet(cmd, "yes") && !AllSet(cmd, "watch") && !AllSet(cmd, "renew") && Interactive(cmd) && IsTerminal(cmd.ErrOrStderr())
+	keepsRunning := AllSet(cmd, "watch") || AllSet(cmd, "renew")
+	return !AllSet(cmd, "yes") && !keepsRunning && Interactive(cmd) && IsTerminal(cmd.ErrOrStderr())
 }
 
 // Confirm returns nil if the argument yes is true, or if the user confirms the action at a

@@ -124,7 +124,11 @@ func (f *Conn) Open() (*client.Client, error) {
 // ignoresLogin reports, once, whether c's token is from the environment and overrides a login that is configured there. The
 // token of such a login, as holdfast exec can pass it on, is no conflict, and neither is any token for holdfast login.
 func (f *Conn) ignoresLogin(c *client.Client) bool {
-	if f.AuthMethod == "" || f.flags == nil || f.checkedLogin || onCommandLine(f.flags, "token") || f.flags.Lookup("token-sink-file") != nil {
+	if f.AuthMethod == "" || f.flags == nil || f.checkedLogin {
+		return false
+	}
+	isLoginCommand := f.flags.Lookup("token-sink-file") != nil
+	if onCommandLine(f.flags, "token") || isLoginCommand {
 		return false
 	}
 	f.checkedLogin = true

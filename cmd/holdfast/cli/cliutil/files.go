@@ -111,6 +111,7 @@ func writeOutput(cmd *cobra.Command, path string, o atomicfile.Options, keepPubl
 	if path == "" {
 		return stdout, problem.New("name a file, or - for standard output", "the file name is empty")
 	}
+
 	there, err := os.Stat(path)
 	if err != nil || there.IsDir() || (there.Mode().IsRegular() && !descriptorPath.MatchString(path)) {
 		return stdout, replaceFile(path, o, write, func(hazard string) error { return keepFile(cmd, hazard, overwriteRemedy) })
@@ -120,6 +121,7 @@ func writeOutput(cmd *cobra.Command, path string, o atomicfile.Options, keepPubl
 			return toStdout()
 		}
 	}
+
 	how := os.O_WRONLY
 	if there.Mode().IsRegular() {
 		how |= os.O_APPEND
@@ -132,6 +134,7 @@ func writeOutput(cmd *cobra.Command, path string, o atomicfile.Options, keepPubl
 	if err != nil {
 		return stdout, err
 	}
+
 	// A write to a pipe blocks for as long as its reader does not read.
 	defer context.AfterFunc(ctx, func() { _ = f.SetWriteDeadline(time.Now()) })()
 	err = Buffered(f, write)

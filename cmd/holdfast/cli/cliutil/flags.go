@@ -99,6 +99,7 @@ func UnknownFlag(cmd *cobra.Command, name string, long bool) error {
 	if cmd.HasSubCommands() {
 		known = append(known, flagNames(cmd.Root())...)
 	}
+	builtIn := name == "help" || (name == "version" && !cmd.HasParent())
 	switch {
 	case len(name) == 1:
 	case cmd.Name() == "agent" && consulAgentFlags[name] != "":
@@ -107,7 +108,7 @@ func UnknownFlag(cmd *cobra.Command, name string, long bool) error {
 		remedy = "usage: " + cmd.UseLine()
 	case name == "detailed" && cmd.CommandPath() == "holdfast kv get":
 		remedy = "use --json to see the key's revision (ModifyIndex), flags and session"
-	case !long && (slices.Contains(known, name) || cmd.Flag(name) != nil || name == "help" || (name == "version" && !cmd.HasParent())):
+	case !long && (slices.Contains(known, name) || cmd.Flag(name) != nil || builtIn):
 		remedy = "write --" + name + ", with two dashes"
 	default:
 		remedy = DidYouMean(name, known, "--", remedy)

@@ -151,7 +151,8 @@ func (h *Home) Withholds(ctx context.Context, address string) *Remote {
 	for _, site := range h.sites {
 		for _, s := range site.Servers {
 			r.Promoted = r.Promoted && !(s.Voter && s.Address == r.Follows)
-			if s.ID == r.ID || s.Name == r.ID || (r.ID == "" && !site.Home && complete(s.HTTP) == complete(address)) {
+			matchesID := s.ID == r.ID || s.Name == r.ID
+			if matchesID || (r.ID == "" && !site.Home && complete(s.HTTP) == complete(address)) {
 				r.Server = s
 			}
 		}

@@ -106,6 +106,7 @@ func (f *ReadFlags) Options(cmd *cobra.Command) ([]client.ReadOption, error) {
 	case f.Rev == 0 && cmd.Flags().Changed("rev"):
 		return nil, problem.New("use 1 or more, or omit --rev to read the current state", "--rev 0 is not a revision")
 	}
+
 	// --wait is only an upper bound on the wait. So --wait=0 means not to wait at all, and using
 	// the flag on a read that never waits is not an error.
 	switch waits := cmd.Flags().Changed("min-index") || cmd.Flags().Changed("rev"); {
@@ -115,6 +116,7 @@ func (f *ReadFlags) Options(cmd *cobra.Command) ([]client.ReadOption, error) {
 		fmt.Fprintln(cmd.ErrOrStderr(), "warning: --wait only applies to --min-index and --rev; use holdfast kv watch to wait for a change")
 		f.wait = 0
 	}
+
 	var opts []client.ReadOption
 	switch {
 	case f.Consistent:
@@ -126,6 +128,7 @@ func (f *ReadFlags) Options(cmd *cobra.Command) ([]client.ReadOption, error) {
 	case readsUnderLock(cmd):
 		opts = append(opts, client.Consistent())
 	}
+
 	if f.minIndex > 0 {
 		opts = append(opts, client.MinIndex(f.minIndex, f.wait))
 	}

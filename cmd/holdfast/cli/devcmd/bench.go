@@ -101,6 +101,7 @@ peers/etcdclient next to the holdfast binary; "make peers" builds it.`,
 			if !slices.Contains(bench.Distributions(), distribution) {
 				return unknownName("--distribution", distribution, bench.Distributions())
 			}
+
 			var err error
 			if cfg.Mix, err = parseMix(mix); err != nil {
 				return err
@@ -112,6 +113,7 @@ peers/etcdclient next to the holdfast binary; "make peers" builds it.`,
 			if cfg.TLS, cfg.Addresses, err = conn.Secure(); err != nil {
 				return err
 			}
+
 			cfg.Token, cfg.ValueSize = conn.Token, int(valueSize)
 			if conn.AuthMethod != "" || conn.BearerTokenFile != "" {
 				if cfg.Token, err = conn.SecretOrLogin(); err != nil {
@@ -124,6 +126,7 @@ peers/etcdclient next to the holdfast binary; "make peers" builds it.`,
 				}
 				leaveOutRemoteSites(cmd, conn, &cfg)
 			}
+
 			if w := cmd.ErrOrStderr(); cliutil.IsTerminal(w) {
 				cfg.Progress = func(m bench.Progress) { _, _ = fmt.Fprintln(w, progressLine(m)) }
 			}
@@ -136,6 +139,7 @@ peers/etcdclient next to the holdfast binary; "make peers" builds it.`,
 			if err != nil {
 				return err
 			}
+
 			err = cliutil.Report(cmd, conn.JSON, res, func(w io.Writer) error { return printBench(w, res) })
 			if err == nil && !slices.ContainsFunc(res.Operations, func(o bench.Operation) bool { return o.Count > 0 }) && !res.Interrupted {
 				err = problem.New("see the errors above", "no request succeeded")
@@ -143,6 +147,7 @@ peers/etcdclient next to the holdfast binary; "make peers" builds it.`,
 			return err
 		},
 	}
+
 	conn.Add(cmd)
 	fs := cmd.Flags()
 	fs.StringVar(&target, "target", target, "type of store to benchmark: "+strings.Join(bench.Targets(), ", "))
@@ -234,6 +239,7 @@ func printBench(out io.Writer, res *bench.Result) error {
 	fmt.Fprintf(w, "%s at %s\n%s, %s, %.1fs measured%s; %s (%s), values of %s, seed %d\n\n",
 		res.Target, strings.Join(res.Addresses, ", "), units.Plural(res.Connections, "connection"), loop, res.Seconds, interrupted,
 		units.Plural(res.Keys, "key"), res.Distribution, units.Bytes(uint64(res.ValueSize)), res.Seed)
+
 	rows := [][]string{{"REQUEST", "PER SECOND", "COUNT", "MEAN MS", "P50", "P90", "P99", "P99.9", "MAX", "ERRORS", "OUTCOME UNKNOWN"}}
 	troubles := [][]string{{"REQUEST", "ERROR", "COUNT"}}
 	for _, o := range res.Operations {
@@ -252,10 +258,12 @@ func printBench(out io.Writer, res *bench.Result) error {
 		})
 	}
 	_ = display.FitTable(w, rows, 0, display.TerminalWidth(w))
+
 	if len(troubles) > 1 {
 		fmt.Fprintln(w)
 		_ = cliutil.Table(w, troubles)
 	}
+
 	if res.Unsent > 0 {
 		fmt.Fprintf(w, "\n%s could not be sent on schedule because all connections were busy; the latencies exclude them\n",
 			units.Plural(uint64(res.Unsent), "request"))

@@ -40,6 +40,7 @@ func FitTable(w io.Writer, rows [][]string, key, width int) error {
 	if width <= 0 || total <= width {
 		return cliutil.Table(w, rows)
 	}
+
 	parts, used := [][]int{{key}}, widths[key]
 	for c := range widths {
 		empty := len(rows) > 1 && !slices.ContainsFunc(rows[1:], func(row []string) bool { return row[c] != "" })
@@ -53,6 +54,7 @@ func FitTable(w io.Writer, rows [][]string, key, width int) error {
 		used += columnGap + widths[c]
 	}
 	slices.Sort(parts[0]) // the first table keeps the key column in its usual place
+
 	var out bytes.Buffer
 	indent := strings.Repeat(" ", min(widths[key]+columnGap, width/2))
 	for i, columns := range parts {

@@ -89,6 +89,7 @@ func (f *doctorFlags) examine(cmd *cobra.Command) (e examination, err error) {
 	if f.timeout <= 0 {
 		return e, problem.New("use a duration such as 10s", "--timeout %v is not positive", f.timeout)
 	}
+
 	var local *Settings
 	if f.agentConfig != "" {
 		if _, err := os.ReadFile(f.agentConfig); err != nil {
@@ -101,6 +102,7 @@ func (f *doctorFlags) examine(cmd *cobra.Command) (e examination, err error) {
 			e.host.address = f.useNode(cfg, !cmd.Flags().Changed("http-addr"))
 		}
 	}
+
 	given, err := f.Open()
 	if err != nil {
 		return e, err
@@ -110,6 +112,7 @@ func (f *doctorFlags) examine(cmd *cobra.Command) (e examination, err error) {
 	if err != nil {
 		return e, err
 	}
+
 	dial := func(address string) (*client.Client, error) {
 		address, err := memberAddress(address, f.Given(), token != "")
 		if err != nil {
@@ -122,6 +125,7 @@ func (f *doctorFlags) examine(cmd *cobra.Command) (e examination, err error) {
 	}
 	home := sync.OnceValue(func() *cliutil.Home { return f.FindHome(cmd.Context(), f.timeout) })
 	withholds := func(address string) *cliutil.Remote { return home().Withholds(cmd.Context(), address) }
+
 	e.host.Examine(cmd.Context(), local, f.timeout)
 	e.cluster = Examine(cmd.Context(), given.Addresses(), dial, withholds, f.timeout)
 	if cmd.Name() != "doctor" { // a support bundle leaves the organization

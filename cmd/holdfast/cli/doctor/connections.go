@@ -62,7 +62,9 @@ func (c Cluster) isListedAsDown(listed []command.Condition, name string) bool {
 		return slices.ContainsFunc(s.Servers, func(m command.Server) bool { return m.Name == name })
 	})
 	return slices.ContainsFunc(listed, func(l command.Condition) bool {
-		return (l.Node == name && condition.IsUnreachable(l)) || (site >= 0 && l.Site == c.Sites[site].Name && condition.SiteUnreachable.Is(l))
+		nodeDown := l.Node == name && condition.IsUnreachable(l)
+		siteDown := site >= 0 && l.Site == c.Sites[site].Name && condition.SiteUnreachable.Is(l)
+		return nodeDown || siteDown
 	})
 }
 

@@ -100,11 +100,13 @@ func Examine(ctx context.Context, addresses []string, dial Dial, withholds Withh
 		}
 		c.Nodes = append(c.Nodes, nodes...)
 	}
+
 	var given, others []Node
 	for _, address := range addresses {
 		given = append(given, Node{Address: address})
 	}
 	fetchAll(given)
+
 	for _, s := range c.servers() {
 		isAt := func(n Node) bool { return strings.TrimPrefix(n.Address, "http://") == s.HTTP }
 		if slices.ContainsFunc(c.Nodes, func(n Node) bool { return n.Name == s.Name }) {
@@ -117,6 +119,7 @@ func Examine(ctx context.Context, addresses []string, dial Dial, withholds Withh
 		}
 	}
 	fetchAll(others)
+
 	if i := c.bestInformed(); i >= 0 {
 		const requests = 13 // those of fetchSetup
 		ctx, cancel := context.WithTimeout(ctx, requests*timeout)
@@ -189,11 +192,13 @@ func (n *Node) fetch(ctx context.Context, dial Dial, withholds Withholds, timeou
 		return err
 	}
 	defer c.Close()
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	timer := time.AfterFunc(timeout, func() { cancel(context.DeadlineExceeded) })
 	defer timer.Stop()
 	next := func() context.Context { timer.Reset(timeout); return ctx }
+
 	err = c.Ready(ctx)
 	if refusal, ok := errors.AsType[*client.Error](err); ok && cliutil.ErrorCode(err) != cliutil.CodeUnreachable {
 		n.NotReady = refusal.Message
@@ -201,6 +206,7 @@ func (n *Node) fetch(ctx context.Context, dial Dial, withholds Withholds, timeou
 		n.silent = !isTLSRejection(err)
 		return err
 	}
+
 	timer.Stop()
 	if remote := withholds(c.Addresses()[0]); remote != nil {
 		n.Name, n.list.Partial = cmp.Or(remote.Name, n.Name, remote.ID), true
@@ -215,6 +221,7 @@ func (n *Node) fetch(ctx context.Context, dial Dial, withholds Withholds, timeou
 		n.fetchRelayed(next(), dial, remote)
 		return nil
 	}
+
 	if n.Replica, _, err = c.ReplicaStatus(next()); err != nil {
 		return err
 	}
@@ -225,6 +232,7 @@ func (n *Node) fetch(ctx context.Context, dial Dial, withholds Withholds, timeou
 	if err := n.readClock(sent); err != nil {
 		return err
 	}
+
 	self, _, err := c.Self(next())
 	if err != nil {
 		return err
@@ -235,6 +243,7 @@ func (n *Node) fetch(ctx context.Context, dial Dial, withholds Withholds, timeou
 	}
 	n.Name, n.ClusterID, n.site = self.Config.NodeName, self.Meta["holdfast-cluster"], self.Meta["holdfast-site"]
 	n.epoch, _ = strconv.Atoi(self.Stats["holdfast"]["epoch"])
+
 	if n.sites, _, err = c.Sites(next()); err != nil {
 		return err
 	}
@@ -243,6 +252,7 @@ func (n *Node) fetch(ctx context.Context, dial Dial, withholds Withholds, timeou
 			n.leader = s.Address
 		}
 	}
+
 	n.list, _, err = c.Conditions(next())
 	n.older = cliutil.IsUnknownRoute(err)
 	if n.older {

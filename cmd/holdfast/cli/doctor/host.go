@@ -150,6 +150,7 @@ func (h Host) diagnose(r *report, c Cluster) {
 	if h.DiskError != "" {
 		r.add(badDisk, host, "%s", h.DiskError)
 	}
+
 	addEach := func(k condition.Kind, causes []string) {
 		for _, cause := range causes {
 			r.add(k, host, "%s", cause)
@@ -159,12 +160,14 @@ func (h Host) diagnose(r *report, c Cluster) {
 	addEach(badCredentials, h.CredentialErrors)
 	addEach(cannotListen, h.CannotListen)
 	addEach(cannotJoin, h.CannotReach)
+
 	if h.Node == "" || slices.ContainsFunc(c.Nodes, h.runs) {
 		return // A running node occupies the ports itself, and its own report covers the other checks.
 	}
 	for _, address := range h.InUse {
 		r.add(cannotListen, host, "%s is in use, and %s has not responded", address, h.Node)
 	}
+
 	var minFree, minOpen uint64 = minFreeBytes, minOpenFiles
 	if h.Edge {
 		minFree, minOpen = minEdgeFreeBytes, minEdgeOpenFiles
@@ -175,6 +178,7 @@ func (h Host) diagnose(r *report, c Cluster) {
 	if h.OpenFiles < minOpen {
 		r.add(fewOpenFiles, host, "a node started from this shell can open only %d files and connections", h.OpenFiles)
 	}
+
 	switch left := time.Until(h.CertificateExpires); {
 	case h.CertificateExpires.IsZero():
 	case left <= 0:

@@ -135,6 +135,7 @@ func runExec(cmd *cobra.Command, conn *cliutil.Conn, flags *execFlags, line []st
 	if err != nil {
 		return err
 	}
+
 	source := &envSource{needsLeader: conn.AuthMethod != "" && conn.FallbackTokenFile == "", flags: flags, line: line, log: cmd.ErrOrStderr()}
 	source.warnings = follow.RetryWarner{Output: source.log, Prefix: "the command keeps running, and a change is not applied: "}
 	conn.OnHealth = source.warnings.ReportKeys
@@ -143,6 +144,7 @@ func runExec(cmd *cobra.Command, conn *cliutil.Conn, flags *execFlags, line []st
 		return cliutil.WithStatus(execFailed, err)
 	}
 	defer c.Close()
+
 	token, err := conn.Secret()
 	if err == nil && flags.passToken {
 		token, err = c.Secret(cmd.Context()) // logs in if necessary
@@ -152,6 +154,7 @@ func runExec(cmd *cobra.Command, conn *cliutil.Conn, flags *execFlags, line []st
 	}
 	source.c, source.inherited = c, flags.inherit(os.Environ(), token)
 	defer source.close()
+
 	source.confirmer = hooks.Confirmer{Required: flags.hooks.Any()}
 	env, err := source.open(cmd.Context())
 	var versions *versions
@@ -166,9 +169,11 @@ func runExec(cmd *cobra.Command, conn *cliutil.Conn, flags *execFlags, line []st
 	if err != nil {
 		return cliutil.WithStatus(execFailed, err)
 	}
+
 	for _, prefix := range flags.prefixes {
 		consistency.WarnOfPartialMirror(cmd, *conn, c, prefix, client.Meta{})
 	}
+
 	if !flags.follows() {
 		if token == "" && conn.AuthMethod != "" {
 			source.close()                 // or its caches would log in again
@@ -178,6 +183,7 @@ func runExec(cmd *cobra.Command, conn *cliutil.Conn, flags *execFlags, line []st
 		// exit status then work exactly as they do without holdfast.
 		return cannotRun(line[0], syscall.Exec(path, line, env))
 	}
+
 	// A signal such as SIGHUP cancels cmd's context, but the command may well survive it.
 	ctx, stop := context.WithCancel(context.WithoutCancel(cmd.Context()))
 	updates, done := make(chan change), make(chan struct{})

@@ -226,6 +226,7 @@ func (s *envSource) follow(ctx context.Context, updates chan<- change, again <-c
 			}
 		}()
 	}
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -238,6 +239,7 @@ func (s *envSource) follow(ctx context.Context, updates chan<- change, again <-c
 		if !s.isOutdated() {
 			continue
 		}
+
 		next := s.readConfirmed(ctx)
 		if next.err == nil {
 			_, next.err = findCommand(s.line[0])
@@ -250,6 +252,7 @@ func (s *envSource) follow(ctx context.Context, updates chan<- change, again <-c
 		default:
 			s.warnings.Succeeded()
 		}
+
 		unavailable := errors.Is(next.err, errKeysUnavailable)
 		if !unavailable { // An outage is no failure of a version.
 			select {
@@ -257,6 +260,7 @@ func (s *envSource) follow(ctx context.Context, updates chan<- change, again <-c
 			case <-ctx.Done():
 			}
 		}
+
 		// Nothing else announces that the cluster or the program is back.
 		if unavailable || (next.err != nil && cliutil.ExitStatus(next.err) > execFailed) {
 			s.views = nil

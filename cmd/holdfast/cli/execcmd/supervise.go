@@ -56,6 +56,7 @@ func (s *supervisor) run(ctx context.Context, updates <-chan change) error {
 	if ctx.Err() != nil {
 		return cliutil.WithStatus(execFailed, ctx.Err())
 	}
+
 	s.witness = startWitness()
 	defer s.witness.stop()
 	proctree.Track()
@@ -63,6 +64,7 @@ func (s *supervisor) run(ctx context.Context, updates <-chan change) error {
 	if err := s.start(ctx); err != nil {
 		return err
 	}
+
 	for retries := time.Tick(execRetryDelay); ; {
 		select {
 		case sig := <-signals:
@@ -81,6 +83,7 @@ func (s *supervisor) run(ctx context.Context, updates <-chan change) error {
 			if !exited {
 				continue
 			}
+
 			s.cleanUp(signals)
 			if !s.restarting && !s.stopping && s.versions.exited(ctx, status) {
 				s.restarting = true
@@ -215,7 +218,8 @@ func (s *supervisor) update(ctx context.Context) {
 
 // forward passes on a signal that this process has received.
 func (s *supervisor) forward(sig syscall.Signal) {
-	if sig == syscall.SIGTERM || sig == syscall.SIGINT || sig == syscall.SIGQUIT || (sig == syscall.SIGHUP && s.pid == 0) {
+	asksToStop := sig == syscall.SIGTERM || sig == syscall.SIGINT || sig == syscall.SIGQUIT
+	if asksToStop || (sig == syscall.SIGHUP && s.pid == 0) {
 		s.restarting, s.stopping = false, true
 	}
 	// The command must not get a signal twice, because many programs then exit uncleanly.

@@ -85,7 +85,9 @@ func (f *follower) refuse(reason error) error {
 func (f *follower) reportUntested(v version, reason error) {
 	var s installState
 	l := f.locator()
-	if err := hooks.ReadState(l.parent(), l.identity, &s); (err != nil && !f.written) || (err == nil && (!s.Reports || s.History.Current.Digest == v.digest)) {
+	err := hooks.ReadState(l.parent(), l.identity, &s)
+	needsReport := s.Reports && s.History.Current.Digest != v.digest
+	if (err != nil && !f.written) || (err == nil && !needsReport) {
 		return
 	}
 	reporter := f.newReporter(false)
@@ -97,7 +99,11 @@ func (f *follower) reportUntested(v version, reason error) {
 func (n *installer) adoptHooks(force bool) error {
 	s, reloads, monitors := &n.stored, n.hooks.HasReload(), n.hooks.HasHealth()
 	installed := s.History.Current.Digest != ""
-	if installed && !force && ((s.Checks && !n.hooks.HasCheck()) || (s.Reloads && !reloads) || (s.Monitors && !monitors)) {
+	omitsCheck := s.Checks && !n.hooks.HasCheck()
+	omitsReload := s.Reloads && !reloads
+	omitsHealth := s.Monitors && !monitors
+	omitsHook := omitsCheck || omitsReload || omitsHealth
+	if installed && !force && omitsHook {
 		return problem.New("repeat its --check, --reload and --health, or add --force once to stop using them",
 			"%s was installed with a hook that this command omits", n.target.path)
 	}

@@ -144,6 +144,7 @@ func (f *followFlags) run(cmd *cobra.Command, prefixes []string, target followTa
 		return err
 	}
 	defer proctree.ReapOrphans()()
+
 	r := &follower{
 		followFlags: f,
 		cmd:         cmd,
@@ -154,11 +155,13 @@ func (f *followFlags) run(cmd *cobra.Command, prefixes []string, target followTa
 	for _, prefix := range prefixes {
 		r.layers = append(r.layers, &layer{prefix: prefix})
 	}
+
 	r.warnings.Output = cmd.ErrOrStderr()
 	f.conn.OnHealth = r.warnings.ReportKeys
 	if f.client, r.opts, err = f.reads.Open(cmd, &f.conn); err != nil {
 		return err
 	}
+
 	r.confirmer = hooks.Confirmer{Required: f.hooks.Any()}
 	if f.hooks.Any() {
 		err = r.openInstaller()
@@ -168,6 +171,7 @@ func (f *followFlags) run(cmd *cobra.Command, prefixes []string, target followTa
 	if err != nil {
 		return err
 	}
+
 	if r.reports() {
 		r.reporter = r.newReporter(f.watch)
 		defer func() { r.reporter.Close() }() // checkUnhooked may close and remove it first.
@@ -176,6 +180,7 @@ func (f *followFlags) run(cmd *cobra.Command, prefixes []string, target followTa
 		defer r.installer.close()
 		r.installer.resume(cmd.Context(), r.reporter)
 	}
+
 	r.readOrigin = origin.Reader(cmd.Context(), f.client, f.conn.Authenticates(), target.path)
 	if err = r.read(cmd.Context()); err == errWritten || (f.watch && cmd.Context().Err() != nil) { // an interrupt is the normal way to stop
 		return nil
@@ -251,7 +256,8 @@ func (f *follower) follow(ctx context.Context, l *layer) error {
 			listed = true
 			return f.onListing(ctx, l, listing)
 		}, f.opts...)
-		if !f.watch || listed || !cliutil.IsUnavailable(err) || time.Now().After(deadline) || ctx.Err() != nil {
+		awaitsNode := f.watch && !listed && cliutil.IsUnavailable(err)
+		if !awaitsNode || time.Now().After(deadline) || ctx.Err() != nil {
 			return err
 		}
 		waiting.Warn(err)
@@ -269,6 +275,7 @@ func (f *follower) onListing(ctx context.Context, l *layer, listing *client.List
 			return client.ErrListAgain
 		}
 	}
+
 	v, err := f.readLayers(ctx, l, listing)
 	if err != nil {
 		return f.listAgain(err)
@@ -282,6 +289,7 @@ func (f *follower) onListing(ctx context.Context, l *layer, listing *client.List
 		}
 		return err
 	}
+
 	if f.installer.allowRetry(v) {
 		f.confirmed = ""
 	}
@@ -295,6 +303,7 @@ func (f *follower) onListing(ctx context.Context, l *layer, listing *client.List
 			return nil
 		}
 	}
+
 	if err == nil && f.needsConfirmation(v) {
 		if err := f.confirmer.Confirm(ctx, confirm); err != nil {
 			return f.listAgain(err)
@@ -303,6 +312,7 @@ func (f *follower) onListing(ctx context.Context, l *layer, listing *client.List
 	if err != nil { // The listing was confirmed, but another layer could not be read.
 		return f.listAgain(err)
 	}
+
 	f.confirmed = v.digest
 	if err := f.update(v); err != nil || f.watch {
 		return err
@@ -312,7 +322,8 @@ func (f *follower) onListing(ctx context.Context, l *layer, listing *client.List
 
 // needsConfirmation reports whether v changes existing files, and may have been rolled back since it was written.
 func (f *follower) needsConfirmation(v version) bool {
-	if f.reads.Consistent || v.digest == f.confirmed || f.installer.hasRejected(v) || (!f.watch && (f.installer == nil || f.reads.Stale)) {
+	acceptsStale := !f.watch && (f.installer == nil || f.reads.Stale)
+	if f.reads.Consistent || v.digest == f.confirmed || f.installer.hasRejected(v) || acceptsStale {
 		return false
 	}
 	return f.written || (f.target.populated() && len(f.target.changes(v.records)) > 0)
@@ -336,6 +347,7 @@ func (f *follower) update(v version) error {
 	if err := f.checkUnhooked(); err != nil { // Another command may have added hooks since the start.
 		return err
 	}
+
 	partial := false
 	for _, l := range f.layers {
 		if err := f.checkAccess(l, v); err != nil {
@@ -343,6 +355,7 @@ func (f *follower) update(v version) error {
 		}
 		partial = partial || l.partial || l.gaps != nil
 	}
+
 	first := !f.started
 	f.started, v.meta.Filtered = true, v.meta.Filtered || partial
 	f.source = func(o origin.Record) origin.Record {
@@ -350,10 +363,12 @@ func (f *follower) update(v version) error {
 		o.EmptyLayers = f.emptyLayers()
 		return f.readOrigin(o)
 	}
+
 	f.installer.dropRolledBack(f.cmd.Context(), f.client, v)
 	if first && f.installer != nil && f.target.directory && !f.target.complete {
 		f.installer.inheritFiles(f.source(origin.Record{}))
 	}
+
 	err := f.checkCounts(v)
 	if err == nil && !f.written {
 		if err = f.reviewFirstWrite(v); err != nil && slices.ContainsFunc(f.layers, (*layer).isCopying) {
@@ -364,6 +379,7 @@ func (f *follower) update(v version) error {
 	if f.hold(v, err) == nil {
 		outlasts, err = f.write(v)
 	}
+
 	switch {
 	case err == nil:
 		f.written, f.writtenAt = true, v.meta.Index

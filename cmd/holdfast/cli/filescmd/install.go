@@ -177,7 +177,8 @@ func (n *installer) inheritFiles(source origin.Record) {
 	n.Lock()
 	defer n.Unlock()
 	last := origin.At(n.target.path)
-	if source.Partial || (last.Revision != 0 && (last.Cluster != source.Cluster || last.Root != source.Root || last.Site != source.Site)) {
+	otherSource := last.Cluster != source.Cluster || last.Root != source.Root || last.Site != source.Site
+	if source.Partial || (last.Revision != 0 && otherSource) {
 		n.target.writer.SetKnown(nil)
 		n.stored.Known = nil
 	}

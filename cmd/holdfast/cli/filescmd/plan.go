@@ -103,6 +103,7 @@ func (f *planFlags) run(cmd *cobra.Command, source upload.Source, effects comman
 	if err := checkWholeStore(cmd, prefix); err != nil {
 		return err
 	}
+
 	c, err := f.conn.Open()
 	if err != nil {
 		return err
@@ -111,10 +112,12 @@ func (f *planFlags) run(cmd *cobra.Command, source upload.Source, effects comman
 	if err != nil {
 		return err
 	}
+
 	report := f.report(prefix, source, plan)
 	if err := f.show(cmd, report); err != nil {
 		return err
 	}
+
 	if source.IsDocument() {
 		if err := checkDocuments(cmd, c, source, plan); err != nil {
 			return err
@@ -128,6 +131,7 @@ func (f *planFlags) run(cmd *cobra.Command, source upload.Source, effects comman
 	if f.atomic && report.Transactions > 1 {
 		return problem.New("deploy fewer changes at a time, or remove --atomic", "nothing was changed, because %s", describeSteps(report))
 	}
+
 	ctx, err := f.confirm(cmd, source, plan, effects)
 	if err != nil {
 		return err
@@ -249,6 +253,7 @@ func (f *planFlags) apply(
 		}
 		return 0, f.waits.CheckWrite(meta)
 	}
+
 	f.waits.Partial = true
 	if err == nil {
 		// A truncated source looks like a deliberate removal of its last keys.
@@ -261,6 +266,7 @@ func (f *planFlags) apply(
 		}
 		return meta.Index, f.waits.CheckWrite(meta)
 	}
+
 	progress := fmt.Sprintf("%d of %d changes were applied", applied, len(plan.Changes))
 	_, conflict := errors.AsType[*keysync.ConflictError](err)
 	switch {

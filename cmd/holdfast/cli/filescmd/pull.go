@@ -68,6 +68,7 @@ a file when it sees that its key is deleted. Other files are deleted only with
 			if err := p.configure(args[0], args[1]); err != nil {
 				return err
 			}
+
 			p.writer.Warn, p.writer.Confirm = cliutil.Warner(cmd), cliutil.OwnerGuard(cmd)
 			p.writer.Protect = func(name string, next []byte) error {
 				p.warnIfPublic(cmd, name, next)
@@ -78,6 +79,7 @@ a file when it sees that its key is deleted. Other files are deleted only with
 			}
 			p.writer.Pulled = func(name string) bool { return origin.KeyNoteAt(p.path(name)).Name != "" }
 			p.writer.Former = p.readFormer()
+
 			return p.run(cmd, []string{p.writer.Prefix}, followTarget{
 				path:      p.writer.Dir,
 				complete:  p.writer.Prune,
@@ -97,6 +99,7 @@ a file when it sees that its key is deleted. Other files are deleted only with
 			})
 		},
 	}
+
 	p.add(cmd, "directory")
 	addFilterFlags(cmd, &p.writer.Filter)
 	cmd.Flags().BoolVar(&p.writer.Prune, "prune", false, "delete the files under DIR that have no key")

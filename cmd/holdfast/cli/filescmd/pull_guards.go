@@ -81,7 +81,9 @@ func (p *puller) reportLeftovers(cmd *cobra.Command, records []command.Record) {
 // warnIfPublic warns in strict mode when a file that all users can read first gets the value of a protected key.
 func (p *puller) warnIfPublic(cmd *cobra.Command, name string, value []byte) {
 	o, note := p.source(origin.Record{}), origin.KeyNoteAt(p.path(name))
-	if cliutil.Strict() && len(value) > 0 && p.writer.Mode == 0 && o.Mode.Enforces() && (note.Cluster != o.Cluster || note.Prefix != o.Prefix) {
+	protected := len(value) > 0 && o.Mode.Enforces()
+	newSource := note.Cluster != o.Cluster || note.Prefix != o.Prefix
+	if cliutil.Strict() && p.writer.Mode == 0 && protected && newSource {
 		cliutil.WarnIfPublic(cmd, p.path(name), "set --mode to 0600 if it holds secrets")
 	}
 }

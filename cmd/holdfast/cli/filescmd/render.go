@@ -51,6 +51,7 @@ one. Maps are merged, and lists are replaced.
 			if err != nil {
 				return err
 			}
+
 			fallback := document.YAML
 			if flags.conn.JSON {
 				fallback = document.JSON
@@ -62,6 +63,7 @@ one. Maps are merged, and lists are replaced.
 			if err != nil {
 				return err
 			}
+
 			if flags.conn.JSON && format != document.JSON {
 				return problem.New("remove --json", "--json cannot be used with the format %s", format)
 			}
@@ -78,9 +80,11 @@ one. Maps are merged, and lists are replaced.
 			if mode != 0 && output == "-" {
 				return problem.New("name a file with --output", "--mode does not apply to standard output")
 			}
+
 			return flags.run(cmd, prefixes, flags.renderTarget(cmd, format, prefixes, output, mode))
 		},
 	}
+
 	flags.add(cmd, "file")
 	cmd.Flags().StringVar(&formatFlag, "format", "",
 		"format of the document: "+formatNames+" (default: json or env if the name of --output says so, or else yaml)")
@@ -119,6 +123,7 @@ func (f *followFlags) renderTarget(cmd *cobra.Command, format document.Format, p
 	if output == "-" {
 		path = ""
 	}
+
 	differs := func(records []command.Record) bool {
 		if output == "-" || (isEmptyFile(output) && !f.allowEmpty) {
 			return false
@@ -127,6 +132,7 @@ func (f *followFlags) renderTarget(cmd *cobra.Command, format document.Format, p
 		current, _ := origin.CutComments(origin.RegularContents(output))
 		return err == nil && !cliutil.FileHolds(output, text) && !bytes.Equal(bytes.TrimPrefix(current, []byte(origin.PartialComment+"\n")), text)
 	}
+
 	render := func(records []command.Record, meta client.Meta) ([]byte, origin.Record, error) {
 		text, err := document.Render(format, records, prefix)
 		o := renderedOrigin(format, records, prefix)
@@ -139,6 +145,7 @@ func (f *followFlags) renderTarget(cmd *cobra.Command, format document.Format, p
 	needsWrite := func(text []byte) bool {
 		return output == "-" || !cliutil.FileHolds(output, text) || (mode != 0 && !hasMode(output, mode))
 	}
+
 	return followTarget{
 		path:  path,
 		typed: !format.IsFlat(),
@@ -164,6 +171,7 @@ func (f *followFlags) renderTarget(cmd *cobra.Command, format document.Format, p
 					return err
 				})
 			}
+
 			if err == nil {
 				o.Digest = origin.ContentDigest(text)
 				wrote(o)

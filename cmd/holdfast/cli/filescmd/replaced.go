@@ -55,7 +55,11 @@ func replacedIn(dir, name string, deleted bool, inHistory func() bool) replacedF
 	f.edited = func() bool {
 		// An editor that saves by renaming drops the note, but a read-only file may never have had one.
 		info, err := os.Lstat(f.path)
-		if err != nil || !info.Mode().IsRegular() || info.Size() == 0 || (note.Digest == "" && (deleted || info.Mode()&0o200 == 0)) {
+		if err != nil || !info.Mode().IsRegular() || info.Size() == 0 {
+			return false
+		}
+		readOnly := info.Mode()&0o200 == 0
+		if note.Digest == "" && (deleted || readOnly) {
 			return false
 		}
 		return note.Digest != origin.ContentDigest(origin.RegularContents(f.path)) && !inHistory()
@@ -134,10 +138,11 @@ func (f *follower) replacementEffects(v version) (plan command.Plan) {
 	var lesser command.Plan
 	for _, file := range f.target.replaced(v.records) {
 		next := f.source(origin.Record{})
+		watchDeletes := f.watch && file.deleted
 		switch hazard, otherOwner := file.hazard(next, f.target.complete); {
 		case otherOwner:
 			plan.Note(command.EffectMismatch, "the existing output "+hazard, file.path)
-		case hazard != "" && f.watch && file.deleted && cliutil.Strict() && !review.Allowed(f.cmd).Has(command.EffectMismatch):
+		case hazard != "" && watchDeletes && cliutil.Strict() && !review.Allowed(f.cmd).Has(command.EffectMismatch):
 			f.target.stopPruning()
 			lesser.Note(command.EffectMismatch, "--prune is ignored, because the existing output "+hazard, file.path)
 		case f.mirrorOmits(file, next.Cluster):
@@ -167,6 +172,7 @@ func (f *follower) mirrorOmits(file replacedFile, cluster string) bool {
 		case file.deleted:
 			return l.gaps.Contains(file.becomes) && origin.KeyNoteAt(file.path).Cluster != cluster
 		}
-		return file.becomes == "" && len(origin.RegularContents(file.path)) > 0 && file.Cluster != cluster && !file.Partial && !cliutil.AllSet(f.cmd, "partial")
+		completeFromElsewhere := file.Cluster != cluster && !file.Partial
+		return file.becomes == "" && len(origin.RegularContents(file.path)) > 0 && completeFromElsewhere && !cliutil.AllSet(f.cmd, "partial")
 	})
 }

@@ -102,6 +102,7 @@ func (f *addFlags) addNode(cmd *cobra.Command) error {
 	if f.site == "" {
 		return problem.New("name the site of the new node", "--site is missing")
 	}
+
 	role := command.RoleLearner
 	if f.edge != "" {
 		role = command.RoleEdge
@@ -112,6 +113,7 @@ func (f *addFlags) addNode(cmd *cobra.Command) error {
 	if err := cmp.Or(err, policyErr, nodeflags.CheckName("site", f.site), checkDataDir(f.dataDir)); err != nil {
 		return err
 	}
+
 	oldText, _ := os.ReadFile(filepath.Join(dir, configFile))
 	old, _ := parseConfig(oldText)
 	hasMoved := old.Role == role && old.Site == f.site && old.node != n
@@ -121,6 +123,7 @@ func (f *addFlags) addNode(cmd *cobra.Command) error {
 	if err := checkUnused(dir, "choose another name, or get a new join token with "+f.renewCommand(n.Name)); err != nil {
 		return err
 	}
+
 	c, err := openCluster(cmd, &f.conn, f.out)
 	if err != nil {
 		return err
@@ -129,6 +132,7 @@ func (f *addFlags) addNode(cmd *cobra.Command) error {
 	if err := c.checkNew(n, role); err != nil {
 		return err
 	}
+
 	policy, err := c.prepareSite(cmd.Context(), role, f.site, wanted)
 	if err != nil {
 		return err
@@ -138,6 +142,7 @@ func (f *addFlags) addNode(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
+
 	voters := c.voters()
 	next := config{
 		node: n, Site: f.site, Home: c.site(f.site).Home, Role: role, Join: voters, JoinToken: secret, HTTP2: c.firstVoter().HTTP2,
@@ -150,6 +155,7 @@ func (f *addFlags) addNode(cmd *cobra.Command) error {
 	if err := createDir(dir, []file{{configFile, text}, {caFile, c.ca()}}); err != nil {
 		return err
 	}
+
 	reload := f.listInAdminFile(cmd, c, next)
 	return cliutil.Report(cmd, f.conn.JSON, addReport{dir, token.Record(), policy}, func(w io.Writer) error {
 		fmt.Fprintf(w, "Wrote the configuration of the %s %s to %s.\n", role, n.Name, dir)

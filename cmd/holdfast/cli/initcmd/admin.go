@@ -77,6 +77,7 @@ func (c *cluster) adminAddresses(listed []string, added config) []string {
 		}
 		return learner
 	}
+
 	var current []config
 	for _, n := range c.configs {
 		_, site := c.member(n.Name)
@@ -91,12 +92,14 @@ func (c *cluster) adminAddresses(listed []string, added config) []string {
 	if added.Role != command.RoleEdge {
 		current = append(current, added)
 	}
+
 	for _, n := range current {
 		ranks[n.url()] = rankOf(n)
 		if !slices.Contains(listed, n.url()) {
 			listed = append(listed, n.url())
 		}
 	}
+
 	listed = slices.DeleteFunc(listed, func(a string) bool { return ranks[a] == unlisted })
 	for i, a := range listed {
 		if _, known := ranks[a]; !known && i > 0 {

@@ -24,6 +24,7 @@ func (f *addFlags) addVoter(cmd *cobra.Command) error {
 	if err := cmp.Or(err, checkDataDir(f.dataDir)); err != nil {
 		return err
 	}
+
 	c, err := openCluster(cmd, &f.conn, f.out)
 	if err != nil {
 		return err
@@ -32,6 +33,7 @@ func (f *addFlags) addVoter(cmd *cobra.Command) error {
 	if err := cmp.Or(c.checkVoter(n, f.site), c.checkNew(n, command.RoleVoter)); err != nil {
 		return err
 	}
+
 	others := slices.DeleteFunc(c.voters(), func(v node) bool { return v.Name == n.Name })
 	first := c.firstVoter()
 	next := config{
@@ -42,6 +44,7 @@ func (f *addFlags) addVoter(cmd *cobra.Command) error {
 	if err := f.writeVoter(c, dir, next); err != nil {
 		return err
 	}
+
 	reload := f.listInAdminFile(cmd, c, next)
 	return cliutil.Report(cmd, f.conn.JSON, addReport{Directory: dir}, func(w io.Writer) error {
 		fmt.Fprintf(w, "Wrote the configuration of the voter %s at site %s to %s.\n", n.Name, next.Site, dir)

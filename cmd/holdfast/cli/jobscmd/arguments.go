@@ -24,9 +24,10 @@ func checkEmptyPrefix(cmd *cobra.Command, s *command.JobSpec) error {
 	flags := cmd.Flags()
 	empty := func(name string) bool { return flags.Changed(name) && cliutil.IsEmptyFlag(flags.Lookup(name)) }
 	whole := func(e command.Endpoint) bool { return e.Prefix == "" }
+	givenEmpty := slices.Contains(flags.Args(), "") || empty("prefix") || empty("from-prefix")
 	// An unset variable leaves no trace if it is unquoted or ends an address.
 	deletes := (s.Mode == command.ModeMove && whole(s.From)) || (s.Prunes() && slices.ContainsFunc(s.To, whole))
-	if slices.Contains(flags.Args(), "") || empty("prefix") || empty("from-prefix") || (deletes && cliutil.Strict()) {
+	if givenEmpty || (deletes && cliutil.Strict()) {
 		return objectTo(cmd, problem.New("check for an unset shell variable, or confirm with --all", "the prefix is empty, which means the whole store"))
 	}
 	return nil

@@ -65,6 +65,7 @@ outside strict mode.
 			if err := f.complete(cmd); err != nil {
 				return err
 			}
+
 			from, to := &a, &b
 			if repair == "b-to-a" {
 				from, to = to, from
@@ -80,6 +81,7 @@ outside strict mode.
 			default:
 				f.spec.Kind, f.spec.Mode = command.JobSend, command.ModeRepair
 			}
+
 			d := f.newDirectTask(cmd)
 			defer d.close()
 			d.stale, d.report.sides = stale, [2]string{"A", "B"}
@@ -91,12 +93,14 @@ outside strict mode.
 			}
 			d.From, d.To, d.notes = from.store, []remotecopy.Store{to.store}, nil
 			d.source, d.Spec.To = from.endpoint, []command.Endpoint{to.endpoint}
+
 			if a.endpoint.System != "" || b.endpoint.System != "" {
 				d.report.notice("note: TTLs are not compared, because the keys of Consul and etcd have none")
 			}
 			if repair == "" && a.file == b.file && reflect.DeepEqual(a.endpoint, b.endpoint) {
 				d.report.notice("note: A and B are the same, so the keys are compared with themselves")
 			}
+
 			var outlived []string
 			d.AcceptsOutlived = func(key string, mirrored bool) bool {
 				if !mirrored && cliutil.MustConfirm(cmd, false) {
@@ -112,6 +116,7 @@ outside strict mode.
 			return err
 		},
 	}
+
 	f.addDirect(cmd)
 	a.flags.add(cmd, "a")
 	b.flags.add(cmd, "b")

@@ -73,6 +73,7 @@ func (f *jobFlags) confirm(cmd *cobra.Command, spec *command.JobSpec, plan comma
 			plan.Effects[i].Required = e.Required && e.Kind != command.EffectExpose
 		}
 	}
+
 	var action string
 	if cliutil.MustConfirm(cmd, f.yes) {
 		action = destructiveAction(spec)
@@ -89,19 +90,23 @@ func (f *jobFlags) confirm(cmd *cobra.Command, spec *command.JobSpec, plan comma
 		if err != nil {
 			return nil, err
 		}
+
 		// If all keys are equal, there is nothing to confirm. The job does not run, because it could destroy a later write.
 		allEqual := found.Equal > 0 && found.Unsettled()+found.Skipped == 0
-		if allEqual && !f.dryRun && spec.Overwrites() && spec.Kind == command.JobSend && spec.ID == "" && !f.detach {
+		foregroundSend := spec.Kind == command.JobSend && spec.ID == "" && !f.detach
+		if allEqual && !f.dryRun && spec.Overwrites() && foregroundSend {
 			done := command.JobProgress{State: command.JobDone, Counts: found, Seconds: time.Since(began).Seconds()}
 			job := command.Job{JobSpec: command.JobSpec{Kind: spec.Kind, Mode: spec.Mode}, Created: began, JobProgress: done}
 			return nil, newJobReport(cmd, &f.conn, spec, f.quiet).summary(job)
 		}
 	}
+
 	aliasMassDelete(cmd, spec, plan)
 	ctx, err := review.Confirm(cmd, plan, action)
 	if err != nil || f.dryRun {
 		return nil, err
 	}
+
 	if action != "" && spec.Overwrites() {
 		if late, err := f.lateChanges(cmd, spec, shown, preview); err != nil {
 			return nil, err

@@ -195,7 +195,9 @@ func (d *directTask) retryRemote(ctx context.Context, do func() error) error {
 
 // sendFile sends the keys of a file.
 func (f *jobFlags) sendFile(cmd *cobra.Command, path string) (err error) {
-	if s := &f.spec; f.detach || s.ID != "" || s.Mode == command.ModeMove || s.FirstRevision != 0 || s.LastRevision != 0 {
+	needsJob := f.detach || f.spec.ID != "" || f.spec.Mode == command.ModeMove
+	needsHistory := f.spec.FirstRevision != 0 || f.spec.LastRevision != 0
+	if needsJob || needsHistory {
 		return problem.New("remove --detach, --id, --mode move, --first-rev and --last-rev", "a file is sent directly, without a job, and has no history")
 	}
 	if err := jobs.Complete(&f.spec); err != nil {
@@ -230,6 +232,7 @@ func (d *directTask) openFile(cmd *cobra.Command, path, prefix, under string) (r
 		_, found := keyfile.FindKey(f, all, func(key string) bool { return strings.HasPrefix(key, except) })
 		return found
 	})
+
 	names := foreign.Names{Scope: command.Scope{Prefix: prefix, Except: d.Spec.Except}, Under: under}
 	var partial *keyfile.PartialError
 	spool, err := remotecopy.NewSpool("", func(add func(remotecopy.Item) error) error {
@@ -239,6 +242,7 @@ func (d *directTask) openFile(cmd *cobra.Command, path, prefix, under string) (r
 			first, last = min(cmp.Or(first, key), key), max(last, key)
 			return cmp.Or(cmd.Context().Err(), add(it))
 		})
+
 		stated := origin.Record{Cluster: about.Source.Cluster, Mode: about.Source.ACLMode, Root: about.Source.Root}
 		truncated := errors.Is(err, kvexport.ErrTruncated)
 		if truncated || about.IsExport {
@@ -252,6 +256,7 @@ func (d *directTask) openFile(cmd *cobra.Command, path, prefix, under string) (r
 		} else if strings.HasPrefix(first, stated.Prefix) && strings.HasPrefix(last, stated.Prefix) { // otherwise the file was edited
 			d.file.Prefixes = []string{stated.Prefix}
 		}
+
 		if partial, _ = errors.AsType[*keyfile.PartialError](err); partial != nil {
 			return nil
 		}
@@ -260,19 +265,21 @@ func (d *directTask) openFile(cmd *cobra.Command, path, prefix, under string) (r
 	if err != nil {
 		return nil, problem.New("specify a Holdfast, Consul or etcd snapshot file, or the output of holdfast kv export", "cannot read file %s: %w", path, err)
 	}
+
 	spool.NoFlags, d.closers = foreign.IsEtcdSnapshot(f), append(d.closers, spool.Close)
 	return spool, d.checkPartialFile(cmd, path, prefix, partial)
 }
 
 // checkPartialFile reports a file that is known to lack keys, unless the task's effects do.
 func (d *directTask) checkPartialFile(cmd *cobra.Command, path, prefix string, partial *keyfile.PartialError) error {
+	covers := func(p string) bool { return strings.HasPrefix(prefix, p) }
+	exceedsFile := prefix != "" && len(d.file.Prefixes) > 0 && !slices.ContainsFunc(d.file.Prefixes, covers)
 	switch warn, repairs := cliutil.Warner(cmd), d.Spec.DeletesAbsent(); {
 	case d.file.Truncated && d.Spec.Kind == command.JobCompare:
 		warn(path + ": " + kvexport.ErrTruncated.Error())
 	case d.file.Partial && !repairs:
 		warn(path + " is a partial export, and says nothing about the keys that it lacks")
-	case partial == nil && !repairs && prefix != "" && len(d.file.Prefixes) > 0 &&
-		!slices.ContainsFunc(d.file.Prefixes, func(p string) bool { return strings.HasPrefix(prefix, p) }):
+	case partial == nil && !repairs && exceedsFile:
 		warn(fmt.Sprintf("%s covers only %q, and says nothing about other keys", path, d.file.Prefixes))
 	case partial == nil:
 	case repairs:

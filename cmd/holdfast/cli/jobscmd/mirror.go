@@ -57,6 +57,7 @@ lag.
 				source, err = fromSide.endpoints(args[0], from...)
 				err = cmp.Or(err, toSide.rejectAll(cmd, "with --from"), fromSide.rejectUnused(cmd, source...))
 			}
+
 			if err == nil && owner != "" {
 				f.spec.Owner, err = parseOwner(owner, route.Given{Addresses: slices.Concat(source[0].Addresses, f.spec.To[0].Addresses), TLS: ownerCA != ""})
 			}
@@ -66,6 +67,7 @@ lag.
 			if err != nil {
 				return err
 			}
+
 			f.spec.From = source[0]
 			if err := f.complete(cmd); err != nil {
 				return err
@@ -73,6 +75,7 @@ lag.
 			return f.start(cmd)
 		},
 	}
+
 	f.add(cmd)
 	f.addReplace(cmd)
 	toSide.add(cmd, "to")

@@ -58,7 +58,8 @@ func (r *jobReport) result(k command.KeyResult) error {
 	if r.observe != nil {
 		r.observe(k)
 	}
-	if r.silent || (r.quiet && k.Plain()) || (r.only != nil && !r.only(k)) {
+	muted := r.silent || (r.quiet && k.Plain())
+	if muted || (r.only != nil && !r.only(k)) {
 		return nil
 	}
 	r.listed++

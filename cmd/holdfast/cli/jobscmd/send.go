@@ -89,6 +89,7 @@ func (f *jobFlags) start(cmd *cobra.Command) error {
 	if f.spec.From.Local() {
 		warnOfUnfinishedSource(cmd, c, f.spec.From.Prefix)
 	}
+
 	plan, err := client.DryRun(cmd.Context(), func(ctx context.Context) error {
 		_, err := c.StartJob(ctx, f.spec)
 		return err
@@ -99,10 +100,12 @@ func (f *jobFlags) start(cmd *cobra.Command) error {
 	if plan.Unchecked != "" && !plan.Kinds().Has(command.EffectExpose) {
 		plan.Add(openTargets(cmd.Context(), c, &f.spec)...)
 	}
+
 	ctx, err := f.confirm(cmd, &f.spec, plan, func(r *jobReport) error { return runComparison(c, r) })
 	if ctx == nil {
 		return err
 	}
+
 	job, err := c.StartJob(ctx, f.spec)
 	if err != nil {
 		return err
@@ -110,6 +113,7 @@ func (f *jobFlags) start(cmd *cobra.Command) error {
 	if job.Unvalidated {
 		cliutil.Warner(cmd)("the target has a schema, but the mirror's keys are not validated; set the schema at the source")
 	}
+
 	if f.detach {
 		if job.Kind == command.JobSend && job.From.System != "" && !job.AllowPermanent {
 			cliutil.Warner(cmd)("the job leaves out any keys that end with their session, and makes those with a lease permanent; holdfast copy jobs follow " +
@@ -117,6 +121,7 @@ func (f *jobFlags) start(cmd *cobra.Command) error {
 		}
 		return f.conn.Line(cmd, job, "%s", job.ID)
 	}
+
 	r := newJobReport(cmd, &f.conn, &job.JobSpec, f.quiet)
 	err = r.follow(c, job.ID, func(j command.Job) bool { return j.State == command.JobFollowing })
 	if job.Kind == command.JobMirror && (err == nil || err == cliutil.ErrNo) {
@@ -160,6 +165,7 @@ exit status is 1 if any key was in conflict, rejected or missing.
 			if f.spec.To, err = side.endpoints(args[0], to...); err != nil {
 				return err
 			}
+
 			// The credential and TLS flags are normally used only for remote stores. But to send a
 			// file, the command opens its own connection to the local cluster, and uses them there
 			// too.
@@ -168,11 +174,13 @@ exit status is 1 if any key was in conflict, rejected or missing.
 					return err
 				}
 			}
+
 			if cmd.Flags().Changed("keys") {
 				if f.spec.Keys, err = readKeyList(cmd, list, args[0]); err != nil {
 					return err
 				}
 			}
+
 			if err := f.complete(cmd); err != nil {
 				return err
 			}
@@ -182,6 +190,7 @@ exit status is 1 if any key was in conflict, rejected or missing.
 			return f.start(cmd)
 		},
 	}
+
 	f.add(cmd)
 	f.addMode(cmd)
 	side.add(cmd, "to")

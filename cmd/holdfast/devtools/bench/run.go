@@ -102,6 +102,7 @@ func (cfg *Config) check() error {
 	case cfg.Watchers < 0 || cfg.Watchers > maxConnections:
 		return problem.New(fmt.Sprintf("use a value from 0 to %d", maxConnections), "--watchers %d is out of range", cfg.Watchers)
 	}
+
 	weights := 0
 	for op, weight := range cfg.Mix {
 		if op.needsLibrary() && cfg.Library == nil {
@@ -112,6 +113,7 @@ func (cfg *Config) check() error {
 	if weights < 1 {
 		return problem.New("give at least one request type a weight above 0", "--mix selects no requests")
 	}
+
 	if cfg.Watchers > 0 {
 		if len(p.watches) == 0 {
 			return problem.New("omit --watchers", "%s does not support watches", cfg.Target)
@@ -129,6 +131,7 @@ func (cfg *Config) check() error {
 			return problem.New("add put to --mix", "--watchers needs writes to watch, but --mix has none")
 		}
 	}
+
 	if others := weights - cfg.Mix[Delete]; cfg.Mix[Delete] > 0 && others > cfg.Mix[Put]+cfg.Mix[Txn] {
 		return problem.New("measure delete by itself, or with put and txn", "delete removes the keys that the other request types in --mix need")
 	}

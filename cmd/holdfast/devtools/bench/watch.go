@@ -103,6 +103,7 @@ func (w *watcher) once(ctx context.Context, ready func()) error {
 		return err
 	}
 	c := w.p.conn
+
 	if by == WatchStream {
 		if err := c.sendRequest(w.p.dialect.watch(by, w.key, 0), time.Now().Add(w.run.cfg.Timeout)); err != nil {
 			return err
@@ -113,6 +114,7 @@ func (w *watcher) once(ctx context.Context, ready func()) error {
 		if err := c.SetDeadline(time.Time{}); err != nil {
 			return err
 		}
+
 		lines := bufio.NewReader(httputil.NewChunkedReader(c.in))
 		for {
 			line, err := lines.ReadBytes('\n')
@@ -123,6 +125,7 @@ func (w *watcher) once(ctx context.Context, ready func()) error {
 			w.seen(by, line)
 		}
 	}
+
 	var index uint64
 	for first := true; ; first = false {
 		c.Index = 0 // to detect a response without an index

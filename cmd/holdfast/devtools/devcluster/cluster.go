@@ -75,6 +75,7 @@ func Open(cfg Config) (*Cluster, error) {
 	if cfg.Edges < 0 || cfg.Edges > MaxEdges {
 		return nil, problem.New(fmt.Sprintf("use 0 to %d", MaxEdges), "--edges %d is out of range", cfg.Edges)
 	}
+
 	dir, err := absDir(cfg.Dir)
 	if err != nil {
 		return nil, err
@@ -84,6 +85,7 @@ func Open(cfg Config) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if cfg.TLS {
 		err = cfg.prepareTLS()
 	}
@@ -95,6 +97,7 @@ func Open(cfg Config) (*Cluster, error) {
 		_ = claim.Close()
 		return nil, err
 	}
+
 	c := &Cluster{
 		token: token, cfg: cfg, nodes: cfg.Nodes(), claim: claim,
 		clients: map[string]*client.Client{},
@@ -105,6 +108,7 @@ func Open(cfg Config) (*Cluster, error) {
 	c.watch = newWatcher(c.nodes, c.announceLocked)
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.spawn = newSpawner()
+
 	for _, n := range c.nodes {
 		toNode, err := client.New(client.Config{Addresses: []string{n.HTTP}, Token: token, Timeout: pollTimeout})
 		if err != nil {
@@ -113,6 +117,7 @@ func Open(cfg Config) (*Cluster, error) {
 		}
 		c.clients[n.Name] = toNode
 	}
+
 	if c.control, err = serveControl(controlSocket(dir), c.handleRequest); err != nil {
 		c.release()
 		return nil, err

@@ -153,6 +153,7 @@ func (c *Config) claimDir() (claim *os.File, err error) {
 			claim = nil
 		}
 	}()
+
 	claim, err = os.OpenFile(path, os.O_RDWR, 0)
 	isNew := errors.Is(err, os.ErrNotExist)
 	switch {
@@ -171,9 +172,11 @@ func (c *Config) claimDir() (claim *os.File, err error) {
 			return claim, err
 		}
 	}
+
 	if err := c.checkPorts(); err != nil {
 		return claim, err
 	}
+
 	if isNew {
 		if err := os.MkdirAll(c.Dir, 0o755); err != nil {
 			return nil, problem.File(c.Dir, err)
@@ -259,6 +262,7 @@ func (c *Config) checkPorts() error {
 		return problem.New(fmt.Sprintf("choose ports that are at least %d apart", len(nodes)),
 			"the %d ports from --http-port %d and from --raft-port %d overlap", len(nodes), c.HTTPPort, c.RaftPort)
 	}
+
 	var held []net.Listener
 	defer func() {
 		for _, l := range held {
