@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/command/siterules"
-	"github.com/holdfast-db/holdfast/http"
 )
 
 const (
@@ -25,25 +25,24 @@ type placement struct {
 	role command.Role
 }
 
-func managementToken() string { return http.NewUUID() }
-
 // form starts the voters, sets the cluster up, and then starts the other nodes.
 func (c *Cluster) form() {
 	c.t.Helper()
+	c.must(c.checkOptions())
 	dir := c.t.TempDir()
 	c.t.Cleanup(c.close) // this runs before dir is removed
 	for range c.voters {
 		c.add(dir, placement{Home, command.RoleVoter})
 	}
 	for _, p := range c.remote {
-		if !siterules.NamePattern.MatchString(p.site) {
-			c.t.Fatalf("holdfasttest: %q is not a valid site name", p.site)
-		}
 		c.add(dir, p)
 	}
 	voters := c.nodes[:c.voters]
 	for _, n := range c.nodes {
 		n.join(voters)
+		if site := n.config.Site; c.clients[site] == nil {
+			c.clients[site] = c.newClient(c.Addresses(site)...)
+		}
 	}
 
 	for _, n := range voters {
@@ -66,6 +65,22 @@ func (c *Cluster) form() {
 	c.settle()
 }
 
+func (c *Cluster) checkOptions() error {
+	if c.voters < 1 {
+		return errors.New("a cluster needs at least one voter")
+	}
+	for _, p := range c.remote {
+		needsAllKeys := p.site == Home || p.role == command.RoleLearner
+		switch {
+		case !siterules.NamePattern.MatchString(p.site):
+			return fmt.Errorf("%q is not a valid site name", p.site)
+		case needsAllKeys && len(c.prefixes[p.site]) > 0:
+			return fmt.Errorf("site %s has a voter or a learner, so its edges cannot be limited to prefixes", p.site)
+		}
+	}
+	return nil
+}
+
 func (c *Cluster) add(dir string, p placement) {
 	c.t.Helper()
 	number := 1
@@ -74,7 +89,7 @@ func (c *Cluster) add(dir string, p placement) {
 			number++
 		}
 	}
-	n, err := newNode(dir, fmt.Sprintf("%s-%d", p.site, number), p)
+	n, err := newNode(filepath.Join(dir, fmt.Sprint(len(c.nodes))), fmt.Sprintf("%s-%d", p.site, number), p)
 	c.must(err)
 	c.nodes = append(c.nodes, n)
 	n.config.ACL.Enabled = c.token != ""

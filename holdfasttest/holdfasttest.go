@@ -6,8 +6,8 @@
 //	cluster.Cut("shop")  // reads go on and get older, and writes fail
 //	cluster.Heal("shop") // the shop has caught up
 //
-// Each call returns when its effect holds, or fails the test. Call them from the test's goroutine. The
-// nodes of a site are named SITE-1, SITE-2 and so on. They stop when the test ends, and a failed test prints their logs.
+// Each call returns when its effect holds, or fails the test. Only the test that has called Start may change the cluster.
+// The nodes of a site are named SITE-1, SITE-2 and so on. They stop when the test ends, and a failed test prints their logs.
 package holdfasttest
 
 import (
@@ -16,23 +16,24 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http"
 )
 
 // Home is the site of the voters.
 const Home = "home"
 
-// An Option adds something to the cluster of [Start].
+// An Option adds something to the cluster of [Start]. The zero value adds nothing.
 type Option struct{ apply func(*Cluster) }
 
-// ThreeVoters gives the home site three voters, so that it survives the loss of one.
-func ThreeVoters() Option { return Option{func(c *Cluster) { c.voters = 3 }} }
+// Voters sets the number of voters. Three survive the loss of one.
+func Voters(n int) Option { return Option{func(c *Cluster) { c.voters = n }} }
 
 // Learner adds a learner at a site. It holds all keys.
 func Learner(site string) Option {
 	return Option{func(c *Cluster) { c.remote = append(c.remote, placement{site, command.RoleLearner}) }}
 }
 
-// Edge adds an edge at a site. The site holds only the keys under the prefixes, or all keys if there are none.
+// Edge adds an edge at a site. The site holds the keys under the prefixes of all its edges, or all keys if there are none.
 func Edge(site string, prefixes ...string) Option {
 	return Option{func(c *Cluster) {
 		c.remote = append(c.remote, placement{site, command.RoleEdge})
@@ -41,7 +42,7 @@ func Edge(site string, prefixes ...string) Option {
 }
 
 // ACLs makes the cluster reject requests without a token. See [Cluster.Token].
-func ACLs() Option { return Option{func(c *Cluster) { c.token = managementToken() }} }
+func ACLs() Option { return Option{func(c *Cluster) { c.token = http.NewUUID() }} }
 
 // A Cluster is a set of running nodes.
 type Cluster struct {
@@ -61,7 +62,9 @@ func Start(t testing.TB, options ...Option) *Cluster {
 	t.Helper()
 	c := &Cluster{t: t, voters: 1, prefixes: map[string][]string{}, clients: map[string]*client.Client{}}
 	for _, o := range options {
-		o.apply(c)
+		if o.apply != nil {
+			o.apply(c)
+		}
 	}
 	c.form()
 	return c
@@ -70,9 +73,7 @@ func Start(t testing.TB, options ...Option) *Cluster {
 // Client returns the client of a site's nodes. It has the management token, and is closed when the test ends.
 func (c *Cluster) Client(site string) *client.Client {
 	c.t.Helper()
-	if c.clients[site] == nil {
-		c.clients[site] = c.newClient(c.Addresses(site)...)
-	}
+	c.at(site)
 	return c.clients[site]
 }
 
@@ -88,15 +89,16 @@ func (c *Cluster) Addresses(site string) (addresses []string) {
 // Token returns the management token, or "" without [ACLs]. Create your program's token with [client.Client.PutToken].
 func (c *Cluster) Token() string { return c.token }
 
-// Cut silently drops all traffic between a site's nodes and those of other sites. Clients still reach all nodes.
-// It returns when the nodes have noticed, which takes a few seconds.
+// Cut lets a site catch up, and then silently drops all traffic between its nodes and those of other sites. Clients
+// still reach all nodes. It returns when the nodes that have lost the leader have noticed, which takes a few seconds.
 func (c *Cluster) Cut(site string) {
 	c.t.Helper()
 	c.at(site)
+	c.settle()
 	c.setCut(append(c.cut, site))
 }
 
-// Heal undoes Cut, and returns when the nodes that can reach a leader have caught up.
+// Heal undoes any Cut of a site, and returns when all nodes that can reach a leader have caught up.
 func (c *Cluster) Heal(site string) {
 	c.t.Helper()
 	c.at(site)
@@ -116,9 +118,11 @@ func (c *Cluster) Leader() string {
 	return leader
 }
 
-// StopNode shuts a node down. It returns when the others have a leader again, or have noticed that they cannot have one.
+// StopNode lets the nodes catch up, and shuts one down.
+// It returns when the others have a leader again, or have noticed that they cannot have one.
 func (c *Cluster) StopNode(name string) {
 	c.t.Helper()
+	c.settle()
 	c.must(c.named(name).stop())
 	c.settle()
 }

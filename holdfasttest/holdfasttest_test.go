@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"runtime"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/holdfast-db/holdfast/client"
@@ -47,7 +48,7 @@ func TestCut_LeavesASiteWithItsOldDataUntilHeal(t *testing.T) {
 			t.Parallel()
 			cluster := holdfasttest.Start(t, option, holdfasttest.ACLs())
 			home, far := cluster.Client(holdfasttest.Home), cluster.Client("far")
-			put(t, far, "app/k", "old")
+			put(t, home, "app/k", "old")
 			cluster.Cut("far")
 			put(t, home, "app/k", "new")
 			wantLocal(t, far, "app/k", "old")
@@ -60,6 +61,9 @@ func TestCut_LeavesASiteWithItsOldDataUntilHeal(t *testing.T) {
 			wantLocal(t, far, "app/k", "old")
 			cluster.Heal("far")
 			wantLocal(t, far, "app/k", "new")
+			if status, _, err := far.ReplicaStatus(t.Context()); err != nil || status.Status != "level" { // or the next Cut would return too soon
+				t.Errorf("after Heal, the status is %q, %v", status.Status, err)
+			}
 		})
 	}
 }
@@ -67,7 +71,7 @@ func TestCut_LeavesASiteWithItsOldDataUntilHeal(t *testing.T) {
 func TestStopNode_MovesTheLeaderUntilTheQuorumIsLost(t *testing.T) {
 	long.Skip(t)
 	t.Parallel()
-	cluster := holdfasttest.Start(t, holdfasttest.ThreeVoters(), holdfasttest.Learner("east"), holdfasttest.Edge("shop"))
+	cluster := holdfasttest.Start(t, holdfasttest.Voters(3), holdfasttest.Learner("east"), holdfasttest.Edge("shop"))
 	home, first := cluster.Client(holdfasttest.Home), cluster.Leader()
 	cluster.StopNode(first)
 	put(t, home, "k", "1")
@@ -92,9 +96,8 @@ func TestStopNode_RefusesConnectionsAndKeepsTheData(t *testing.T) {
 	home := cluster.Client(holdfasttest.Home)
 	put(t, home, "k", "v")
 	cluster.StopNode("home-1")
-	if conn, err := net.Dial("tcp", cluster.Addresses(holdfasttest.Home)[0]); err == nil {
-		conn.Close()
-		t.Error("a stopped node accepts connections")
+	if conn, err := net.Dial("tcp", cluster.Addresses(holdfasttest.Home)[0]); !errors.Is(err, syscall.ECONNREFUSED) {
+		t.Errorf("a connection to a stopped node: %v, %v", conn, err)
 	}
 	cluster.StartNode("home-1")
 	wantLocal(t, home, "k", "v")

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -15,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/agent"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/devtools/cutnet"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/feature/teams"
 	"github.com/holdfast-db/holdfast/http"
 	member "github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store/disk"
@@ -25,7 +25,7 @@ import (
 // node is one agent, which runs in the test's process.
 type node struct {
 	config     agent.Config
-	http, raft *port
+	http, raft port
 	links      *cutnet.Switch
 	log        *os.File
 	client     *client.Client
@@ -40,17 +40,17 @@ func newNode(dir, name string, p placement) (*node, error) {
 	var httpErr, raftErr, logErr error
 	n.http, httpErr = reservePort()
 	n.raft, raftErr = reservePort()
-	n.log, logErr = os.Create(filepath.Join(dir, name+".log"))
+	n.log, logErr = os.Create(dir + ".log")
 	if err := errors.Join(httpErr, raftErr, logErr); err != nil {
 		return nil, err
 	}
 
 	n.config = agent.Config{
-		Node: name, Site: p.site, Home: p.site == Home, Role: p.role, DataDir: filepath.Join(dir, name),
-		HTTP: n.http.address(), AdvertiseHTTP: n.http.address(), Raft: n.raft.address(), AdvertiseRaft: n.raft.address(),
+		Node: name, Site: p.site, Home: p.site == Home, Role: p.role, DataDir: dir,
+		HTTP: n.http.address, AdvertiseHTTP: n.http.address, Raft: n.raft.address, AdvertiseRaft: n.raft.address,
 		Datacenter: "dc1", LogStore: raftlog.WAL, RaftMultiplier: 1, LeaderHoldOff: member.DefaultLeaderHoldOff,
 		MaxValue: command.DefaultMaxValue, History: member.DefaultHistory, SessionTTLMin: http.DefaultSessionTTLMin,
-		OnceRetention: http.DefaultOnceRetention, OnceBytes: 64 << 20, SessionBytes: 32 << 20,
+		OnceRetention: http.DefaultOnceRetention, OnceBytes: http.DefaultOnceBytes, SessionBytes: teams.DefaultSessionBytes,
 		LogRetention: member.DefaultLogRetention, LogOutage: member.DefaultLogOutage,
 		Disk:     disk.Limits{Stall: awaitLimit, Slow: awaitLimit, Reserve: 2 << 20},
 		LogLevel: hclog.Info, Version: "test",
@@ -83,7 +83,9 @@ func (n *node) start() {
 	ctx, cancel := context.WithCancel(context.Background())
 	exited := make(chan error, 1)
 	n.cancel, n.exited = cancel, exited
-	go func() { exited <- agent.Run(ctx, n.config, agent.Host{Listen: n.listen, Between: n.links.Over, Log: n.log}) }()
+	go func() {
+		exited <- agent.Run(ctx, n.config, agent.Host{Listen: n.listen, Between: n.links.Over, Log: n.log})
+	}()
 }
 
 func (n *node) listen(address string) (net.Listener, error) {
@@ -108,7 +110,9 @@ func (n *node) stop() error {
 func (n *node) close() error {
 	n.client.Close()
 	n.links.Cut(nil)
-	return errors.Join(n.stop(), n.http.release(), n.raft.release(), n.log.Close())
+	defer n.http.release()
+	defer n.raft.release()
+	return errors.Join(n.stop(), n.log.Close())
 }
 
 func (n *node) readLog() []byte {
@@ -126,9 +130,14 @@ func (n *node) status() (command.ReplicaStatus, error) {
 	return status, err
 }
 
-func (n *node) checkCutOff() error {
+// These are values of command.ReplicaStatus.Status.
+const inSync, cutOff = "level", "cut-off"
+
+func (n *node) checkCutOff() error { return n.checkStatus(cutOff) }
+
+func (n *node) checkStatus(want string) error {
 	status, err := n.status()
-	if err == nil && status.Status != "cut-off" {
+	if err == nil && status.Status != want {
 		return fmt.Errorf("its status is %s", status.Status)
 	}
 	return err
@@ -141,6 +150,8 @@ func (n *node) checkCaughtUp() error {
 	if err := n.client.Ready(ctx); err != nil {
 		return err
 	}
-	_, _, err := n.client.Sessions(ctx, client.Consistent())
-	return err
+	if _, _, err := n.client.Sessions(ctx, client.Consistent()); err != nil {
+		return err
+	}
+	return n.checkStatus(inSync)
 }

@@ -45,7 +45,7 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	err = new(service).run(ctx, c, listener)
+	err = new(service).run(ctx, c, listener, *listen)
 	if ctx.Err() == nil {
 		log.Fatal(err)
 	}
@@ -58,7 +58,7 @@ type service struct {
 	leading  atomic.Bool
 }
 
-func (s *service) run(ctx context.Context, c *client.Client, listener net.Listener) (err error) {
+func (s *service) run(ctx context.Context, c *client.Client, listener net.Listener, name string) (err error) {
 	defer listener.Close()
 	s.settings, err = c.Cache(ctx, settingsPrefix, client.CacheOptions{OnError: func(err error) {
 		if err != nil {
@@ -70,7 +70,7 @@ func (s *service) run(ctx context.Context, c *client.Client, listener net.Listen
 	}
 	defer s.settings.Close()
 	g, ctx := errgroup.WithContext(ctx)
-	g.Go(func() error { return c.Campaign(ctx, "shop/leader", listener.Addr().String(), client.LockOptions{}, s.lead) })
+	g.Go(func() error { return c.Campaign(ctx, "shop/leader", name, client.LockOptions{}, s.lead) })
 	server := &http.Server{Handler: s, ReadHeaderTimeout: 10 * time.Second}
 	context.AfterFunc(ctx, func() { _ = server.Close() })
 	g.Go(func() error { return server.Serve(listener) })

@@ -25,7 +25,7 @@ func startService(t *testing.T, c *client.Client) (ask func() (colour string, ag
 	}
 	var running sync.WaitGroup
 	running.Go(func() {
-		err := new(service).run(t.Context(), c, listener)
+		err := new(service).run(t.Context(), c, listener, "test")
 		if t.Context().Err() == nil {
 			t.Errorf("the service has ended: %v", err)
 		}
@@ -71,7 +71,7 @@ func TestService_KeepsItsSettingsWhileItsSiteIsCutOff(t *testing.T) {
 	deadline := time.After(time.Minute)
 	for colour, _ := ask(); colour != "blue"; colour, _ = ask() {
 		select {
-		case <-time.Tick(10 * time.Millisecond):
+		case <-time.After(10 * time.Millisecond):
 		case <-deadline:
 			t.Fatal("the service has not caught up")
 		}
