@@ -8,60 +8,9 @@ import (
 	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
-	"github.com/holdfast-db/holdfast/node/internal/failover"
-	"github.com/holdfast-db/holdfast/node/internal/handover"
-	"github.com/holdfast-db/holdfast/node/internal/membership"
-	"github.com/holdfast-db/holdfast/node/internal/replica"
-	"github.com/holdfast-db/holdfast/node/internal/request"
-	"github.com/holdfast-db/holdfast/node/internal/service"
-	"github.com/holdfast-db/holdfast/node/internal/status"
-	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
-// api holds the components whose methods a Node offers as its own. The rest of this file has the methods
-// that need another name, combine components, or belong to a component that is not embedded.
-type api struct {
-	*core.ClusterView
-	*core.Pauser
-	*handover.Handover
-	*handover.HealthMonitor
-	*storage.Fence
-	*storage.JournalTracker
-	*storage.LocalLog
-	*storage.StateGuard
-	*replica.StateTransfer
-	*replica.Verifier
-	*request.Authorizer
-	*request.Proposer
-	*request.Reader
-	*request.TaskLeases
-	*failover.FailureDetector
-	*membership.Joiner
-	*membership.Lockouts
-	*membership.Peers
-	*membership.Promotion
-	*membership.Roster
-	*service.JournalAcks
-	*service.Restorer
-	*service.Sessions
-	*status.Prober
-	*status.Reporter
-	*status.TokenChecker
-}
-
-func apiOf(l *status.Layer) api {
-	return api{
-		ClusterView: &l.Cluster, Pauser: &l.Pauser,
-		Handover: &l.Handover, HealthMonitor: &l.Health,
-		Fence: &l.Fence, JournalTracker: &l.Journals, LocalLog: &l.LocalLog, StateGuard: &l.Guard,
-		StateTransfer: &l.Transfers, Verifier: &l.Verifier,
-		Authorizer: &l.Authorizer, Proposer: &l.Writes, Reader: &l.Reads, TaskLeases: &l.Tasks,
-		FailureDetector: &l.Detector,
-		Joiner:          &l.Joiner, Lockouts: &l.Lockouts, Peers: &l.Peers, Promotion: &l.Promotion, Roster: &l.Roster,
-		JournalAcks: &l.Acks, Restorer: &l.Restorer, Sessions: &l.Sessions,
-		Prober: &l.Prober, Reporter: &l.Reporter, TokenChecker: &l.Tokens,
-	}
-}
+// This file has the methods that concern the node as a whole, or that combine components.
 
 // Fail records err as the reason why this node can no longer take part in the cluster. Only the
 // first failure is kept. If fatal is set, err is also sent to [Node.Fatal], which asks the process

@@ -91,6 +91,7 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 	if method == peerproto.MethodPing || method == peerproto.MethodJoin || method == peerproto.MethodCheckTokens {
 		n.stack.Peers.NoteIfDropped(from)
 	}
+
 	switch method {
 	case peerproto.MethodPropose:
 		return n.stack.Writes.AnswerPropose(ctx, from, req)

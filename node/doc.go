@@ -4,7 +4,7 @@
 //
 // # Layers
 //
-// [Node] only builds, starts and stops components, and routes calls to them: api.go embeds those that serve its
+// [Node] only builds, starts and stops components, and routes calls to them: the files api*.go declare the methods for its
 // owner, and calls.go has the requests of other nodes. The components are in a stack of packages under internal,
 // each of which imports only those below it:
 //

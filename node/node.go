@@ -11,9 +11,8 @@ import (
 )
 
 // Node is one running member of a cluster. It builds, starts and stops its components, and routes
-// calls to them (api.go, calls.go). The components own all other state.
+// calls to them (api*.go, calls.go). The components own all other state.
 type Node struct {
-	api
 	env      *core.Env
 	parts    Parts
 	started  chan struct{} // closed by Start; calls from other nodes wait for it
@@ -27,7 +26,6 @@ type Node struct {
 // assemble builds the components of a node and connects them.
 func assemble(cfg Config, p Parts) *Node {
 	n := &Node{env: core.NewEnv(cfg), parts: p, started: make(chan struct{}), handlers: map[uint8]CallHandler{}}
-	n.api = apiOf(&n.stack)
 	n.stack.Assemble(n.env, p, core.Callbacks{AdmitWrite: n.stack.Gate.AdmitWrite, StateJumped: n.stateJumped, TraceApplied: n.stack.Tracer.Applied})
 	p.FSM.Observe(n.applied)
 	p.FSM.Awaited(n.awaited)
@@ -43,11 +41,13 @@ func (n *Node) Start() {
 	for _, task := range n.tasks {
 		n.env.Spawn(func() { task(n.env.Ctx) })
 	}
+
 	if n.env.ReadOnly != nil {
 		n.env.Spawn(n.stack.Disk.Run) // it finds the leader, to which writes are forwarded
 		n.env.Spawn(n.stack.Fence.RunReadOnly)
 		return
 	}
+
 	for _, run := range []func(){
 		n.stack.Leadership.Run,
 		n.stack.Detector.Run,
