@@ -133,7 +133,8 @@ func (s *State) canSendDelta(req *transfer.Request) (bool, error) {
 	}
 	defer v.Close()
 	m := &v.version.meta
-	if req.Full || req.Cluster == "" || req.Revision == 0 || req.Revision < v.floor || m.CheckRevision(req.Revision) != nil {
+	needsEverything := req.Full || req.Cluster == "" || req.Revision == 0
+	if needsEverything || req.Revision < v.floor || m.CheckRevision(req.Revision) != nil {
 		return false, nil
 	}
 	at, err := v.header(req.Revision)

@@ -20,18 +20,8 @@ type syncer struct {
 	work *edgedb.Sync
 	// head is the position of the working copy in the upstream's history.
 	head edgedb.Head
-	// newest is set if only the newest version of each key is fetched, and the others are backfilled.
-	newest bool
-	// base is the revision at which a repair began, or 0. The repair leaves the history of the ranges in
-	// unfilled, up to that revision, to the backfill.
-	base     uint64
-	unfilled []command.Versions
-	// advancesReplica is set if the replica is at head too, and gets the new changes as well.
-	advancesReplica bool
-	// shared is set if the replica's revision is known to be in the upstream's history.
-	shared bool
-	// rewrites is set if the result invalidates what clients have seen.
-	rewrites bool
+	syncDecision
+	unfilled []command.Versions // see syncDecision.base
 	// lost is set if the upstream or setAside has found that the cluster has lost revisions of the replica.
 	lost bool
 	// lostAfter is the last revision before those, or 0 if the upstream does not know it.
@@ -52,62 +42,42 @@ type syncer struct {
 // history.
 func (f *follower) synchronize(ctx context.Context, p *protocol.Plan) error {
 	replica := f.cfg.Replica
-	old, target := replica.State(), *p.Target
-	doubted := f.doubt.Load() || replica.Corruptions() != nil
-	lost := p.Lost || p.LostAfter > 0
-	if lost {
-		f.rolledBack.Store(true)
-	}
-	rewrites := lost || f.doubt.Load()
-	keys := f.offered
+	old, keys := replica.State(), f.offered
 	if f.from.interleaves() && old.Head.Revision > 0 {
 		keys = keys.Intersect(old.Held) // added prefixes can wait until the edge follows again
 	}
-	unfilled := p.HistoryFrom > 0 || replica.HistoryFrom() > 0
+	facts := syncFacts{
+		revision: old.Head.Revision, target: *p.Target, lost: p.Lost, lostAfter: p.LostAfter, historyFrom: p.HistoryFrom,
+		doubted: f.doubt.Load(), corrupt: replica.Corruptions() != nil, backfilling: replica.HistoryFrom() > 0,
+		servesAll: slices.Equal(old.Served(), keys), interleaves: f.from.interleaves(),
+	}
+	if facts.hasLostRevisions() {
+		f.rolledBack.Store(true)
+	}
 	f.status.setLevel(false)
-	if !lost && !doubted && old.Head.Revision > 0 && slices.Equal(old.Served(), keys) && (f.from.interleaves() || !unfilled) {
-		equal, seen, err := f.compare(ctx, f.from, target, keys, unfilled)
-		if err != nil {
+
+	if facts.comparesFirst() {
+		if done, err := f.adoptIfEqual(ctx, &facts, old, keys); done {
 			return err
-		}
-		compacted := seen.Oldest > target.Oldest
-		seen.ApplyTo(&target)
-		if equal {
-			f.status.verified()
-			return f.commit(ctx, old, target, func() error { return replica.Adopt(target, keys) })
-		}
-		if target.Revision == old.Head.Revision {
-			if compacted && replica.LacksRoomForSync() {
-				return errRestart // the next comparison may show that no copy is needed
-			}
-			rewrites = !compacted // the difference is wrong data
-		} else if resumable := target.Oldest <= old.Head.Revision+1; resumable {
-			// Clients must not continue from an unverified revision. If the upstream has yet to fetch
-			// that revision, the outages verify it.
-			rewrites = old.Head.Revision >= p.HistoryFrom || old.Head.Revision < target.Restored || !f.knowsOutages()
 		}
 	}
 	if p.Lost {
 		f.log.Warn("this edge has revisions that the cluster has lost in a site promotion or a disk revert; replacing them",
-			"revision", old.Head.Revision, "cluster-revision", target.Revision)
+			"revision", old.Head.Revision, "cluster-revision", facts.target.Revision)
 	}
-	s := &syncer{follower: f, head: target, rewrites: rewrites, lost: lost, lostAfter: p.LostAfter}
-	// A repair compares history too, because most of the history that the edge has is right.
-	repairs := p.Lost || target.Revision == old.Head.Revision
-	s.newest = f.from.interleaves() && (unfilled || !repairs || old.Head.Revision == 0)
-	if f.from.interleaves() && !s.newest {
-		s.base = target.Revision
-	}
-	s.advancesReplica = !p.Lost && target.Revision == old.Head.Revision && target.Lineage != command.Lineage{}
-	s.shared = !lost && (s.advancesReplica || (target.Revision == old.Head.Revision && f.knowsOutages()))
-	if s.shared && !rewrites && replica.Corruptions() != nil && replica.LacksRoomForSync() && f.patch(ctx, target) {
+
+	facts.knowsOutages = f.knowsOutages()
+	s := &syncer{follower: f, head: facts.target, syncDecision: facts.decide(), lost: facts.hasLostRevisions(), lostAfter: p.LostAfter}
+	mayPatch := s.shared && !s.rewrites && replica.Corruptions() != nil
+	if mayPatch && replica.LacksRoomForSync() && f.patch(ctx, facts.target) {
 		return errRestart
 	}
-	if !lost && !doubted && replica.LacksRoomForSync() {
-		if err := f.makeRoom(ctx, old, target); err != nil {
+	if facts.isSound() && replica.LacksRoomForSync() {
+		if err := f.makeRoom(ctx, old, facts.target); err != nil {
 			return err
 		}
 	}
+
 	// The updates omit withdrawn keys. If the replica advanced while it still holds them, and the prefix
 	// returned before the commit, their old values would pass for current.
 	s.advancesReplica = s.advancesReplica && keys.Includes(replica.State().Held)
@@ -123,12 +93,34 @@ func (f *follower) synchronize(ctx context.Context, p *protocol.Plan) error {
 	} else if err != nil {
 		return err
 	}
-	if doubted {
+
+	if facts.needsRepair() {
 		f.counts.repairs.Add(1)
 	}
 	f.doubt.Store(false)
 	f.status.verified()
 	return nil
+}
+
+// adoptIfEqual compares the replica with the upstream, and moves it to the target if they are equal. done is false if a
+// download must follow. It then adds what it has found to facts.
+func (f *follower) adoptIfEqual(ctx context.Context, facts *syncFacts, old *edgedb.State, keys command.Subset) (done bool, _ error) {
+	equal, seen, err := f.compare(ctx, f.from, facts.target, keys, facts.lacksHistory())
+	if err != nil {
+		return true, err
+	}
+	facts.differs, facts.compacted = !equal, seen.Oldest > facts.target.Oldest
+	seen.ApplyTo(&facts.target)
+
+	replica := f.cfg.Replica
+	switch {
+	case equal:
+		f.status.verified()
+		return true, f.commit(ctx, old, facts.target, func() error { return replica.Adopt(facts.target, keys) })
+	case facts.isAtTarget() && facts.compacted && replica.LacksRoomForSync():
+		return true, errRestart // the next comparison may show that no copy is needed
+	}
+	return false, nil
 }
 
 // knowsOutages reports whether the upstream recognizes a lost history even without lineages.
@@ -141,7 +133,7 @@ func (f *follower) knowsOutages() bool {
 func (f *follower) extend(ctx context.Context) error {
 	state := f.cfg.Replica.State()
 	f.status.setLevel(false)
-	s := &syncer{follower: f, head: state.Head, newest: true, advancesReplica: true, shared: true}
+	s := &syncer{follower: f, head: state.Head, syncDecision: syncDecision{newest: true, advancesReplica: true, shared: true}}
 	f.expendable = true // waiting for space at any step would stop the updates of the other keys
 	err := s.run(ctx, f.cfg.Replica.BeginExtension, f.offered, f.offered.Except(state.Held))
 	f.expendable = false
@@ -162,6 +154,7 @@ func (s *syncer) run(ctx context.Context, begin func() (*edgedb.Sync, error), ke
 	if err != nil {
 		return err
 	}
+
 	// Later versions may be from a lost history. If they are not, the upstream sends them again.
 	if err := s.persist(ctx, func() error { return s.work.Rewind(s.head.Revision) }); err != nil {
 		return err
@@ -174,6 +167,7 @@ func (s *syncer) run(ctx context.Context, begin func() (*edgedb.Sync, error), ke
 			s.unfinished.dropChanges() // only the working copy has them
 		}
 	}()
+
 	expendable := s.expendable
 	s.expendable = true
 	if s.base > 0 && !s.lost {
@@ -186,6 +180,7 @@ func (s *syncer) run(ctx context.Context, begin func() (*edgedb.Sync, error), ke
 	if err != nil {
 		return err
 	}
+
 	s.unfinished.page, s.unfinished.pageAt = nil, protocol.ResumePoint{}
 	if err := s.persist(ctx, func() error { return s.setAside(old.Head, keys) }); err != nil {
 		return err
@@ -219,7 +214,8 @@ func (s *syncer) run(ctx context.Context, begin func() (*edgedb.Sync, error), ke
 // An upstream may not recognize a lost history once it has compacted the edge's revision, so every
 // synchronization that leaves the replica's revision behind looks for one.
 func (s *syncer) setAside(old edgedb.Head, keys command.Subset) error {
-	explained := s.advancesReplica || s.doubt.Load() || (s.shared && s.cfg.Replica.Corruptions() != nil) || s.head.Restored > old.Revision
+	isRepair := s.doubt.Load() || (s.shared && s.cfg.Replica.Corruptions() != nil)
+	explained := s.advancesReplica || isRepair || s.head.Restored > old.Revision
 	if s.cfg.SetAside == nil || old.Revision == 0 || (explained && !s.lost) {
 		return nil
 	}
@@ -257,7 +253,8 @@ func segments(wanted, held command.Subset) []command.Versions {
 // overwrite and that the commit would drop, so that a busy key does not fill the disk.
 func (s *syncer) addUpdates(next step) error {
 	changes := next.changes
-	if err := s.work.Add(changes); err != nil || !s.newest || next.stages || len(changes) == 0 || s.cfg.Replica.FreeSpace() > ampleSpace {
+	mayOverwrite := s.newest && !next.stages && len(changes) > 0
+	if err := s.work.Add(changes); err != nil || !mayOverwrite || s.cfg.Replica.FreeSpace() > ampleSpace {
 		return err
 	}
 	last := map[string]uint64{}

@@ -54,6 +54,7 @@ func changeSitePolicy(x *http.Exchange, name string, change *command.SitePolicyC
 		return err
 	}
 	dryRun = dryRun && !x.IsDryRun()
+
 	var (
 		plan      command.SitePolicyPlan
 		described = "removed"
@@ -91,6 +92,7 @@ func changeSitePolicy(x *http.Exchange, name string, change *command.SitePolicyC
 	if err != nil {
 		return err
 	}
+
 	if dryRun {
 		return x.ReplyValue(&plan)
 	}
@@ -119,6 +121,7 @@ func planSitePolicy(meter *gainMeter, name string, change *command.SitePolicyCha
 	if err != nil {
 		return plan, err
 	}
+
 	var bases []*command.SitePolicy
 	switch {
 	case change != nil && *change == command.SitePolicyChange{Site: name}:
@@ -139,6 +142,7 @@ func planSitePolicy(meter *gainMeter, name string, change *command.SitePolicyCha
 	if err != nil {
 		return plan, err
 	}
+
 	for _, base := range bases {
 		if change.Apply(base).Describe("") != plan.Policy.Describe("") {
 			return plan, http.BadRequest(fmt.Sprintf("Invalid site policy: %s would replace both %s and %s, so it is not clear what to keep",
@@ -158,8 +162,8 @@ func planSitePolicy(meter *gainMeter, name string, change *command.SitePolicyCha
 			meter.effects.Note(command.EffectExpose, "the new policy copies from one of which a recovery may have lost changes", plan.CopiedFrom)
 		}
 	}
-	// Scripts of earlier releases widen sites on purpose, so that needs no permission by default.
-	strict := before.Named("*").DeniesByDefault()
+
+	var gained gains
 	byLabel := func(p *command.SitePolicy) bool { return p != nil && siterules.SelectsByLabel(p.Site) }
 	meter.isFirstPolicy = len(before) == 0
 	if change.ReleasesKeptSubsets() {
@@ -172,11 +176,12 @@ func planSitePolicy(meter *gainMeter, name string, change *command.SitePolicyCha
 			return plan, err
 		}
 		if wider != nil {
-			unnamedKeys := !change.NamesKeys() && !was.Subset(site).Includes(is.Subset(site))
 			plan.Wider = append(plan.Wider, *wider)
-			plan.NeedsForce = plan.NeedsForce || unnamedKeys || byLabel(was) || byLabel(is)
+			gained.keys = gained.keys || !was.Subset(site).Includes(is.Subset(site))
+			gained.byLabel = gained.byLabel || byLabel(was) || byLabel(is)
 		}
 	}
+
 	// A site comes under the policy of a label only by a change of its labels, which has its own check.
 	if len(plan.Wider) == 0 && sites[name] == nil && (!change.NamesKeys() || !siterules.SelectsByLabel(name)) {
 		if plan.Wider, err = meter.measureFuture(name, before, after); err != nil {
@@ -188,13 +193,14 @@ func planSitePolicy(meter *gainMeter, name string, change *command.SitePolicyCha
 			return plan, err
 		}
 	}
+
 	rules, err := readWriteRules(v)
 	if err != nil {
 		return plan, err
 	}
 	for _, lifted := range rules.liftedBy(rules.after(name, change, plan.Policy)) {
 		meter.noteWider(lifted)
-		plan.NeedsForce = plan.NeedsForce || (!change.NamesWrites() && (!change.NamesKeys() || change.Replace))
+		gained.writes = true
 		if i := slices.IndexFunc(plan.Wider, func(w command.WiderSite) bool { return w.Site == lifted.Site }); i >= 0 {
 			plan.Wider[i].Description += "; " + lifted.Description
 		} else {
@@ -204,7 +210,9 @@ func planSitePolicy(meter *gainMeter, name string, change *command.SitePolicyCha
 	overlaps, exposed := newOverlaps(plan.Policy, bases, after, sites)
 	plan.Wider = append(plan.Wider, overlaps...)
 	meter.noteWider(overlaps...)
-	plan.NeedsForce = plan.NeedsForce || exposed || meter.undoesNarrowing || (strict && len(plan.Wider) > 0)
+
+	gained.any, gained.exposes, gained.undoesNarrowing = len(plan.Wider) > 0, exposed, meter.undoesNarrowing
+	plan.NeedsForce = gained.needsForce(change, before.Named("*").DeniesByDefault())
 	plan.Overridden = change.Overridden(before, sites)
 	plan.Narrower, err = meter.planLosses(sites, before, after)
 	return plan, err
@@ -261,8 +269,12 @@ func checkMembersKeepAllKeys(v command.View, name string, before, after command.
 	members, err := v.Members()
 	for _, m := range members {
 		was, is := before.Select(m.Site, labels[m.Site]), after.Select(m.Site, labels[m.Site])
-		if m.Site == v.Cluster().HomeSite || is == nil || len(is.Prefixes) == 0 || (is.Site != name && was != nil && was.Site == is.Site) {
+		isLimited := m.Site != v.Cluster().HomeSite && is != nil && len(is.Prefixes) > 0
+		if !isLimited {
 			continue
+		}
+		if is.Site != name && was != nil && was.Site == is.Site {
+			continue // the change does not concern this site
 		}
 		return errSubsetOfMember("Invalid site policy", is, &m)
 	}

@@ -167,28 +167,23 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 		return err
 	}
 
-	resumed := o.Index > 0
-	foundNothing := sum.Changes()+sum.Conflicts == 0 && sum.Ephemeral == 0 && !preview.partial
-	toPointInTime := plan.Selection == nil && o.Change == 0
-	if foundNothing && toPointInTime && !resumed {
+	steps := undoFacts{options: o, plan: plan, sum: sum, partial: preview.partial, dryRun: f.dryRun, json: f.conn.JSON}.decide()
+	if steps.checksPrefix {
 		if err := checkPrefixExists(cmd, c, prefix, plan); err != nil {
 			return err
 		}
 	}
-	if resumed && plan.Warning != "" && (sum.Created > 0 || preview.partial) {
+	if steps.doubtsResume {
 		if err := backupcmd.Doubt(cmd, problem.New("check the keys with --dry-run, and run the command without --resume", "%s", plan.Warning)); err != nil {
 			return err
 		}
 	}
 
-	// Without changes, a resumed undo may still have to wait for the journals, and a restore to pause locks.
-	needed := sum.Changes() > 0 || preview.partial || len(o.WaitFor) > 0 || plan.PausesLocks
-	carriedOut := needed && !f.dryRun
 	var (
 		effects command.Plan
 		action  string
 	)
-	if needed {
+	if steps.hasWork {
 		selected := preview.firstKeys
 		if len(selected) == cliutil.StepsShown && !strings.HasSuffix(prefix, "/") {
 			names, _, _ := c.Keys(cmd.Context(), prefix, "/", client.Limit(3)) // the key, its folder and one more
@@ -204,7 +199,7 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 		action = "change " + units.Plural(sum.Changes(), "key")
 	}
 	ctx, err := f.confirm(cmd, effects, action)
-	if err == nil && carriedOut {
+	if err == nil && steps.applies {
 		err = pauseForeignLocks(cmd, c, f.source, prefix, plan)
 	}
 	if err != nil {
@@ -217,7 +212,7 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 		}
 	}
 
-	if carriedOut {
+	if steps.applies {
 		if sum, err = f.applyPlan(ctx, cmd, c, prefix, pinned(o, plan), preview); err != nil {
 			return err
 		}
@@ -226,20 +221,20 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 				units.Count(sum.Created), units.Count(sum.Reverted), units.Count(sum.Deleted), units.Plural(sum.Conflicts, "conflict"))
 		}
 	}
-	if !carriedOut && !f.dryRun { // otherwise the node has waited
+	if steps.awaits {
 		if err := consistency.AwaitRequired(cmd.Context(), cmd, c, prefix); err != nil {
 			return err
 		}
 	}
 
-	if !f.conn.JSON && (carriedOut || (resumed && !f.dryRun)) {
+	if steps.printsResult {
 		fmt.Fprintln(cmd.OutOrStdout(), describeOutcome(sum))
 	}
 	if f.conn.JSON {
 		err = json.NewEncoder(cmd.OutOrStdout()).Encode(map[string]any{"Plan": plan, "Summary": sum})
 	}
 
-	if err == nil && carriedOut {
+	if err == nil && steps.applies {
 		err = f.waits.Check(sum.Awaited, max(sum.Index, plan.Index))
 	}
 	if err == nil && !f.dryRun && sum.Conflicts > 0 {

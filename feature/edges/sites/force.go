@@ -1,0 +1,29 @@
+package sites
+
+import "github.com/holdfast-db/holdfast/command"
+
+// gains says in which ways a change of a policy lets sites do more.
+type gains struct {
+	any bool
+	// keys is set if a widened site gets more keys, and byLabel if a label selects its old or its new policy.
+	keys, byLabel bool
+	writes        bool // a rule for writes is lifted
+	// exposes is set if the change gives a site the keys of another, and undoesNarrowing is as in gainMeter.
+	exposes, undoesNarrowing bool
+}
+
+// needsForce reports whether an operator must allow the gains. Scripts of earlier releases widen sites on purpose, so what a
+// change names needs no permission, unless the cluster denies by default. change is nil for the removal of a policy.
+func (g gains) needsForce(change *command.SitePolicyChange, deniesByDefault bool) bool {
+	switch {
+	case g.byLabel, g.exposes, g.undoesNarrowing:
+		return true
+	case g.any && deniesByDefault:
+		return true
+	case g.keys && !change.NamesKeys():
+		return true
+	case g.writes && !change.NamesWrites():
+		return !change.NamesKeys() || change.Replace
+	}
+	return false
+}
