@@ -1,6 +1,10 @@
 package command
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/testutil/releases"
+)
 
 func TestVerbs_EachHasARowAtItsNumber(t *testing.T) {
 	names := map[string]bool{}
@@ -17,13 +21,11 @@ func TestVerbs_EachHasARowAtItsNumber(t *testing.T) {
 }
 
 func TestVerbs_WaitForMembersThatKnowThem(t *testing.T) {
-	// These are the highest verbs that the released protocol versions can apply.
-	lastVerbOf := map[uint32]Verb{2: 13, 3: 13, 7: 16, 8: 16, 9: 16, 10: 16}
 	for v := Verb(1); v < verbEnd; v++ {
 		needed := TraitsOf(&Txn{Ops: []TxnOp{{Verb: v}, {Verb: VerbSet}}}).Level
-		for level, last := range lastVerbOf {
-			if known, accepted := v <= last, needed <= level; known != accepted {
-				t.Errorf("%v needs protocol version %d, but version %d knows it: %v", v, needed, level, known)
+		for _, release := range releases.All {
+			if known, accepted := v <= Verb(release.LastVerb), needed <= release.Level; known != accepted {
+				t.Errorf("%v needs protocol version %d, but version %d knows it: %v", v, needed, release.Level, known)
 			}
 		}
 	}

@@ -20,10 +20,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
-)
 
-// releases lists the commits of all releases, oldest first.
-var releases = []string{"cfe687c", "ca15011", "ed4796d", "4fa03c2", "9e6862ff", "86617af0", "752db727"}
+	"github.com/holdfast-db/holdfast/internal/testutil/releases"
+)
 
 // shipped lists the differences between earlier releases and the last one. They excuse nothing in the
 // comparison with the last release.
@@ -47,9 +46,10 @@ const workingTree = "../.."
 func TestWorkingTree_KeepsReleasedInterface(t *testing.T) {
 	api := loadAPI(t, workingTree)
 	now := slices.Concat(sourceFacts(t, workingTree), commandFacts(t, workingTree))
-	for i, commit := range slices.Backward(releases) {
+	for i, release := range slices.Backward(releases.All) {
+		commit := release.Commit
 		kept := t.Run(commit, func(t *testing.T) {
-			last := i == len(releases)-1
+			last := i == len(releases.All)-1
 			tree, file := extract(t, commit), "testdata/"+commit+".txt"
 			if last && *record {
 				check(t, os.WriteFile(file, []byte(strings.Join(commandFacts(t, tree), "\n")+"\n"), 0o644))

@@ -1,6 +1,7 @@
 package imports
 
 import (
+	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
@@ -14,8 +15,9 @@ import (
 )
 
 const (
-	maxColumns = 160
-	tabColumns = 4
+	maxColumns   = 160
+	tabColumns   = 4
+	maxOperators = 3
 )
 
 // isTestCode matches the paths of tests and of their helpers.
@@ -32,6 +34,60 @@ func hiddenStatements(positions *token.FileSet, file *ast.File) (lines []int) {
 		}
 	}
 	return lines
+}
+
+// storingHeaders returns the lines of the if headers that store a value in a field or an element. Several results of one call are allowed.
+func storingHeaders(positions *token.FileSet, file *ast.File) (lines []int) {
+	isPart := func(e ast.Expr) bool {
+		_, isVariable := e.(*ast.Ident)
+		return !isVariable
+	}
+	for node := range ast.Preorder(file) {
+		s, ok := node.(*ast.IfStmt)
+		if !ok {
+			continue
+		}
+		assignment, ok := s.Init.(*ast.AssignStmt)
+		isOneCall := ok && len(assignment.Lhs) > len(assignment.Rhs)
+		if !isOneCall && slices.ContainsFunc(resultsOf(s.Init), isPart) {
+			lines = append(lines, positions.Position(s.Pos()).Line)
+		}
+	}
+	return lines
+}
+
+// logicalOperators counts the && and || of a condition, without those in its calls.
+func logicalOperators(e ast.Expr) int {
+	switch e := ast.Unparen(e).(type) {
+	case *ast.UnaryExpr:
+		return logicalOperators(e.X)
+	case *ast.BinaryExpr:
+		if e.Op == token.LAND || e.Op == token.LOR {
+			return 1 + logicalOperators(e.X) + logicalOperators(e.Y)
+		}
+	}
+	return 0
+}
+
+// conditionsWhere returns the lines of the binary expressions that match.
+func conditionsWhere(positions *token.FileSet, file *ast.File, match func(*ast.BinaryExpr) bool) (lines []int) {
+	for node := range ast.Preorder(file) {
+		if e, ok := node.(*ast.BinaryExpr); ok && match(e) {
+			lines = append(lines, positions.Position(e.Pos()).Line)
+		}
+	}
+	return slices.Compact(lines)
+}
+
+func isLong(e *ast.BinaryExpr) bool { return logicalOperators(e) > maxOperators }
+
+// isMixed reports whether && stands inside || without parentheses.
+func isMixed(e *ast.BinaryExpr) bool {
+	isAnd := func(operand ast.Expr) bool {
+		inner, ok := operand.(*ast.BinaryExpr)
+		return ok && inner.Op == token.LAND
+	}
+	return e.Op == token.LOR && (isAnd(e.X) || isAnd(e.Y))
 }
 
 // resultsOf returns the expressions to which a statement assigns.
@@ -77,29 +133,39 @@ func longLines(positions *token.FileSet, file *ast.File, source string) (lines [
 	return lines
 }
 
-func checkStyle(t *testing.T, name, source string) (hidden, long []int) {
+// checkStyle returns the faults of a file. Tests may have long lines and long conditions.
+func checkStyle(t *testing.T, name, source string) (faults []string) {
 	t.Helper()
 	positions := token.NewFileSet()
 	file, err := parser.ParseFile(positions, name, source, parser.SkipObjectResolution)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return hiddenStatements(positions, file), longLines(positions, file, source)
+	add := func(lines []int, advice string) {
+		for _, line := range lines {
+			faults = append(faults, fmt.Sprintf("%s:%d: %s", name, line, advice))
+		}
+	}
+
+	add(hiddenStatements(positions, file), "the condition does not test the statement before it; give the statement its own line")
+	add(storingHeaders(positions, file), "the header stores a value; give the statement its own line")
+	add(conditionsWhere(positions, file, isMixed), "put && inside || in parentheses")
+	if !isTestCode.MatchString(name) {
+		add(conditionsWhere(positions, file, isLong), "the condition has too many operators; name its parts")
+		add(longLines(positions, file, source), "the line is too long; break it where its meaning breaks, or name its parts")
+	}
+	return faults
 }
 
-func TestProduct_HasOneStepOnALine(t *testing.T) {
+func TestCode_HasOneStepOnALine(t *testing.T) {
 	for _, files := range sources(t) {
-		for _, name := range slices.DeleteFunc(files, isTestCode.MatchString) {
+		for _, name := range files {
 			source, err := os.ReadFile(name)
 			if err != nil {
 				t.Fatal(err)
 			}
-			hidden, long := checkStyle(t, name, string(source))
-			for _, line := range hidden {
-				t.Errorf("%s:%d: the condition does not test the statement before it; give the statement its own line", name, line)
-			}
-			for _, line := range long {
-				t.Errorf("%s:%d: longer than %d columns; break it where its meaning breaks, or name its parts", name, line, maxColumns)
+			for _, fault := range checkStyle(t, name, string(source)) {
+				t.Error(fault)
 			}
 		}
 	}
@@ -111,6 +177,11 @@ func TestCheckStyle_FindsCompressedCode(t *testing.T) {
 		"if err := f(); err != nil {}":        0,
 		"if a.b, err = f(); a.b > 0 {}":       0,
 		"if n++; n > 1 {}":                    0,
+		"if a.b = f(); a.b > 0 {}":            1,
+		"if a[0]++; a[0] > 1 {}":              1,
+		"_ = a && b || c":                     1,
+		"_ = (a && b) || c || d":              0,
+		"_ = a && !(b || c || d) && e":        1,
 		"if f(); ok {}":                       1,
 		"if a = b; err != nil {}":             1,
 		"if a := f(); ok { g(a) }":            1,
@@ -120,8 +191,8 @@ func TestCheckStyle_FindsCompressedCode(t *testing.T) {
 		"f(\"a\", " + text + ")":              1,
 		strings.Repeat("f();", maxColumns/3):  1,
 	} {
-		if hidden, long := checkStyle(t, "a.go", "package a\nfunc _() {\n"+code+"\n}"); len(hidden)+len(long) != want {
-			t.Errorf("%.40s: hidden statements in lines %v, long lines %v", code, hidden, long)
+		if faults := checkStyle(t, "a.go", "package a\nfunc _() {\n"+code+"\n}"); len(faults) != want {
+			t.Errorf("%.40s: %q", code, faults)
 		}
 	}
 }

@@ -29,12 +29,6 @@ const fourthRelease = "4fa03c2"
 // fifthRelease is the commit of the release at protocol version 9.
 const fifthRelease = "9e6862ff"
 
-// sixthRelease is the commit of the release at protocol version 10.
-const sixthRelease = "86617af0"
-
-// seventhRelease is the commit of the release that remembers an outdated join token.
-const seventhRelease = "752db727"
-
 // upgrade restarts a node with the given binary, which may be newer or older, and waits until the
 // cluster is healthy.
 func upgrade(c *harness.Cluster, n *harness.Node, program string) {

@@ -9,6 +9,8 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/releases"
 )
 
 // An upgrade may change nothing, so the ordinary checkers apply. With the first release, the queues become
@@ -18,9 +20,12 @@ func TestUpgrade_WorkloadsKeepTheirGuarantees(t *testing.T) {
 	t.Run(firstRelease, func(t *testing.T) {
 		upgradeUnderLoad(t, harness.Release(t, firstRelease), []string{"queues acquire", "feeds edit"})
 	})
-	for _, release := range []string{thirdRelease, fourthRelease, fifthRelease, sixthRelease, seventhRelease} {
-		t.Run(release, func(t *testing.T) {
-			upgradeUnderLoad(t, harness.Release(t, release), workload.CrossedWrites, workload.NewExpiry(), workload.NewIncrements())
+	for _, release := range releases.All {
+		if release.Level < command.LevelExpiry {
+			continue // it lacks some of these workloads
+		}
+		t.Run(release.Commit, func(t *testing.T) {
+			upgradeUnderLoad(t, harness.Release(t, release.Commit), workload.CrossedWrites, workload.NewExpiry(), workload.NewIncrements())
 		})
 	}
 }
