@@ -8,6 +8,9 @@ mount -t tmpfs none /var/lib/postgresql
 install -m 644 "$1" "$HOLDFAST_CA_FILE" /var/lib/postgresql
 cd /var/lib/postgresql
 
+# PostgreSQL is killed at the end, and would leave its shared memory in the host's /dev/shm.
+mount -t tmpfs none /dev/shm
+
 export HOME=$PWD PATRONI_NAME=pg PATRONI_NAMESPACE=app/lock PATRONI_SCOPE=$2
 export PATRONI_CONSUL_URL=$3 PATRONI_CONSUL_CACERT=$PWD/${HOLDFAST_CA_FILE##*/} PATRONI_CONSUL_TOKEN=$HOLDFAST_TOKEN
 export PATRONI_SUPERUSER_PASSWORD=test PATRONI_REPLICATION_PASSWORD=test PATRONI_POSTGRESQL_DATA_DIR=$PWD/data
