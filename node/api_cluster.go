@@ -11,7 +11,7 @@ import (
 
 // This file has the methods for leadership, membership and status. The components document them in full.
 
-// Changes returns a channel that is closed at the next call of Notify.
+// Changes returns a channel that is closed when the leader, the members or the node's state next change.
 func (n *Node) Changes() <-chan struct{} { return n.stack.Cluster.Changes() }
 
 // CurrentTerm returns this node's Raft term.
@@ -60,7 +60,7 @@ func (n *Node) Health(ctx context.Context) (nodestatus.Health, error) {
 // LeaderHealth returns the cluster's health according to autopilot, together with the members' latest reports.
 func (n *Node) LeaderHealth() (nodestatus.Health, error) { return n.stack.Health.LeaderHealth() }
 
-// LocalHealth is like [HealthMonitor.Health], but uses only this node's Raft configuration and omits the fields that only
+// LocalHealth is like [Node.Health], but uses only this node's Raft configuration and omits the fields that only
 // the leader knows.
 func (n *Node) LocalHealth() (nodestatus.Health, error) { return n.stack.Health.LocalHealth() }
 
@@ -137,7 +137,7 @@ func (n *Node) RemovePeer(ctx context.Context, id string, address string) error 
 	return n.stack.Roster.RemovePeer(ctx, id, address)
 }
 
-// Probe is like request.Reader.ReadIndex with a lease, but makes a single attempt.
+// Probe is like [Node.ReadIndex] with a lease, but makes a single attempt.
 func (n *Node) Probe(ctx context.Context, staleness time.Duration, known bool) (p ReadIndex, err error) {
 	return n.stack.Prober.Probe(ctx, staleness, known)
 }

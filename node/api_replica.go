@@ -17,7 +17,7 @@ func (n *Node) Pause(ctx context.Context) error { return n.stack.Pauser.Pause(ct
 // Paused reports whether replication to this node is paused.
 func (n *Node) Paused() bool { return n.stack.Pauser.Paused() }
 
-// Resume undoes [Pauser.Pause] and contacts the voters, so that the leader continues replication immediately.
+// Resume undoes [Node.Pause] and contacts the voters, so that the leader continues replication immediately.
 func (n *Node) Resume(ctx context.Context) error { return n.stack.Pauser.Resume(ctx) }
 
 // HeardForks returns the promotions that peers have reported to this learner since it started.
@@ -35,7 +35,7 @@ func (n *Node) HoldsEntry(index uint64, term uint64) bool {
 // CatchUp returns how this node last caught up with the leader: from the log or by a state transfer.
 func (n *Node) CatchUp() command.CatchUp { return n.stack.Transfers.CatchUp() }
 
-// CaughtUp records how this node caught up with the leader, for [StateTransfer.CatchUp] to return.
+// CaughtUp records how this node caught up with the leader, for [Node.CatchUp] to return.
 func (n *Node) CaughtUp(c command.CatchUp) { n.stack.Transfers.CaughtUp(c) }
 
 // OfferTransfer tells a member to fetch the state that it lacks from this node, and returns when the member has received

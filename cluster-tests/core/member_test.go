@@ -84,6 +84,8 @@ type apiSide struct {
 	*readreplica.Replica
 }
 
+func (s apiSide) Resume(ctx context.Context) error { return s.Replica.Resume(ctx) }
+
 // peerSide is the node as the transport sees it.
 type peerSide struct {
 	*node.Node

@@ -10,7 +10,6 @@
 //	edge          starting and stopping an edge
 //	edge_choose   choosing an upstream
 //	edge_dial     dialing the members
-//	sync_decide   what a synchronization fetches, and whether it rewrites history
 //	edge_improve  moving to a better upstream
 //	edge_follow   fetching and applying changes
 //	edge_sync*    synchronizing the subset, and adding prefixes

@@ -47,7 +47,7 @@ func (f *follower) synchronize(ctx context.Context, p *protocol.Plan) error {
 		keys = keys.Intersect(old.Held) // added prefixes can wait until the edge follows again
 	}
 	facts := syncFacts{
-		revision: old.Head.Revision, target: *p.Target, lost: p.Lost, lostAfter: p.LostAfter, historyFrom: p.HistoryFrom,
+		revision: old.Head.Revision, target: *p.Target, planLost: p.Lost, lostAfter: p.LostAfter, historyFrom: p.HistoryFrom,
 		doubted: f.doubt.Load(), corrupt: replica.Corruptions() != nil, backfilling: replica.HistoryFrom() > 0,
 		servesAll: slices.Equal(old.Served(), keys), interleaves: f.from.interleaves(),
 	}

@@ -4,7 +4,7 @@ import "github.com/holdfast-db/holdfast/command"
 
 // gains says in which ways a change of a policy lets sites do more.
 type gains struct {
-	any bool
+	wider bool // in any way
 	// keys is set if a widened site gets more keys, and byLabel if a label selects its old or its new policy.
 	keys, byLabel bool
 	writes        bool // a rule for writes is lifted
@@ -18,7 +18,7 @@ func (g gains) needsForce(change *command.SitePolicyChange, deniesByDefault bool
 	switch {
 	case g.byLabel, g.exposes, g.undoesNarrowing:
 		return true
-	case g.any && deniesByDefault:
+	case g.wider && deniesByDefault:
 		return true
 	case g.keys && !change.NamesKeys():
 		return true

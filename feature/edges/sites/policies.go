@@ -211,7 +211,7 @@ func planSitePolicy(meter *gainMeter, name string, change *command.SitePolicyCha
 	plan.Wider = append(plan.Wider, overlaps...)
 	meter.noteWider(overlaps...)
 
-	gained.any, gained.exposes, gained.undoesNarrowing = len(plan.Wider) > 0, exposed, meter.undoesNarrowing
+	gained.wider, gained.exposes, gained.undoesNarrowing = len(plan.Wider) > 0, exposed, meter.undoesNarrowing
 	plan.NeedsForce = gained.needsForce(change, before.Named("*").DeniesByDefault())
 	plan.Overridden = change.Overridden(before, sites)
 	plan.Narrower, err = meter.planLosses(sites, before, after)

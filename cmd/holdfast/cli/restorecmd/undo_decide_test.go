@@ -1,6 +1,10 @@
 package restorecmd
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/holdfast-db/holdfast/client"
+)
 
 func TestUndoFacts_Decide(t *testing.T) {
 	type facts = undoFacts
@@ -20,9 +24,11 @@ func TestUndoFacts_Decide(t *testing.T) {
 		"a dry run":                  {func(f *facts) { f.sum.Reverted, f.dryRun = 1, true }, undoSteps{hasWork: true}},
 		"JSON":                       {func(f *facts) { f.sum.Reverted, f.json = 1, true }, undoSteps{hasWork: true, applies: true}},
 		"resumed and complete":       {func(f *facts) { f.options.Index = 9 }, undoSteps{awaits: true, printsResult: true}},
-		"resumed for the journals":   {func(f *facts) { f.options.Index, f.options.WaitFor = 9, []string{"backup"} }, applied},
-		"resumed with a warning":     {func(f *facts) { f.options.Index, f.plan.Warning, f.sum.Reverted = 9, "w", 1 }, applied},
-		"resumed, and recreates":     {func(f *facts) { f.options.Index, f.plan.Warning, f.sum.Created = 9, "w", 1 }, doubted},
+		"resumed for the journals": {func(f *facts) {
+			f.options.Index, f.options.WaitFor = 9, []client.WriteOption{client.Journaled(1, 0)}
+		}, applied},
+		"resumed with a warning": {func(f *facts) { f.options.Index, f.plan.Warning, f.sum.Reverted = 9, "w", 1 }, applied},
+		"resumed, and recreates": {func(f *facts) { f.options.Index, f.plan.Warning, f.sum.Created = 9, "w", 1 }, doubted},
 	} {
 		var f facts
 		c.change(&f)

@@ -10,17 +10,18 @@ type syncFacts struct {
 	// revision is the replica's, and target the head that it must reach.
 	revision uint64
 	target   edgedb.Head
-	// lost, lostAfter and historyFrom are as in protocol.Plan.
-	lost                   bool
+	// planLost, lostAfter and historyFrom are Lost, LostAfter and HistoryFrom of protocol.Plan.
+	planLost               bool
 	lostAfter, historyFrom uint64
 
 	doubted     bool // a verification has found a difference
 	corrupt     bool
 	backfilling bool // the replica lacks some history
 	servesAll   bool // the replica serves exactly the keys to synchronize
-	// interleaves is set unless the upstream runs an old release, and knowsOutages is as in follower.knowsOutages.
-	interleaves, knowsOutages bool
+	interleaves bool // the upstream does not run an old release
 
+	// The rest is known only after the comparison. knowsOutages is as in follower.knowsOutages.
+	knowsOutages bool
 	// differs is set once a comparison has found a difference, and compacted if the upstream has compacted its history meanwhile.
 	differs, compacted bool
 }
@@ -41,7 +42,7 @@ type syncDecision struct {
 }
 
 // hasLostRevisions reports whether the replica has revisions that the cluster has lost.
-func (f syncFacts) hasLostRevisions() bool { return f.lost || f.lostAfter > 0 }
+func (f syncFacts) hasLostRevisions() bool { return f.planLost || f.lostAfter > 0 }
 
 func (f syncFacts) needsRepair() bool { return f.doubted || f.corrupt }
 
@@ -81,7 +82,7 @@ func (f syncFacts) decide() syncDecision {
 	d := syncDecision{rewrites: f.rewritesHistory()}
 
 	// A repair compares history too, because most of the history that the edge has is right.
-	repairs := f.revision > 0 && (f.lost || f.isAtTarget()) && !f.lacksHistory()
+	repairs := f.revision > 0 && (f.planLost || f.isAtTarget()) && !f.lacksHistory()
 	if f.interleaves {
 		d.newest = !repairs
 		if repairs {
@@ -89,7 +90,7 @@ func (f syncFacts) decide() syncDecision {
 		}
 	}
 
-	d.advancesReplica = !f.lost && f.isAtTarget() && f.target.Lineage != command.Lineage{}
+	d.advancesReplica = !f.planLost && f.isAtTarget() && f.target.Lineage != command.Lineage{}
 	isVerified := d.advancesReplica || (f.isAtTarget() && f.knowsOutages)
 	d.shared = isVerified && !f.hasLostRevisions()
 	return d
