@@ -378,16 +378,20 @@ func (f *follower) fetch(ctx context.Context, hurry bool) (protocol.Update, erro
 	if err := f.unfinished.join(&u); err != nil {
 		return u, err
 	}
-	if s := f.syncing; s == nil {
+
+	s := f.syncing
+	if s == nil {
 		err = f.apply(ctx, &u)
 	} else {
 		err = s.apply(ctx, &u)
-		if !s.advancesReplica || s.rewrites {
-			return u, err // the update proves nothing about what clients read
-		}
 	}
 	if err != nil {
+		// The updates begin again, and the replica may have staged other changes than these.
+		f.unfinished.dropChanges()
 		return u, err
+	}
+	if s != nil && (!s.advancesReplica || s.rewrites) {
+		return u, nil // the update proves nothing about what clients read
 	}
 
 	if u.HasProof {
@@ -468,9 +472,6 @@ func (f *follower) store(ctx context.Context, s step, u *protocol.Update) error 
 
 	if u.ChangesCatalog() {
 		f.finder.knownSiblings() // saves them
-	}
-	if err != nil {
-		f.unfinished.dropChanges() // the replica may have staged other changes than these
 	}
 	if errors.Is(err, edgedb.ErrNotStaged) {
 		return errRestart
