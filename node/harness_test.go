@@ -1310,7 +1310,16 @@ func testRolledBackDisk(t *testing.T, c *cluster, f *member) {
 	if id.Outdated == nil || id.Outdated.Ahead {
 		t.Errorf("its identity is %+v", id)
 	}
-	checker := c.leader()
+	// The member ends at its first rejection, so the other voters may not have seen it.
+	var checker *member
+	for _, m := range c.members {
+		if m != f && m.logs.Peers()[id.ID].WentBack != "" {
+			checker = m
+		}
+	}
+	if checker == nil {
+		t.Fatal("no voter has recorded the rollback")
+	}
 	hello := command.Hello{ID: id.ID, Name: id.Name, Incarnation: "later", Starts: id.Starts + 20, LastIndex: 1 << 30, Applied: 1 << 30}
 	if err := checker.n.Load().Check(hello); !errors.Is(err, command.ErrWentBack) {
 		t.Errorf("at a later start it gets %v", err)
