@@ -228,7 +228,7 @@ func TestResultPages_HaveOnePlaceForEachBenchmark(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if begins, ends := strings.Count(string(b), "writes from here -->\n"), strings.Count(string(b), endMark); begins != ends {
+		if begins, ends := strings.Count(string(b), " from here -->\n"), strings.Count(string(b), endMark); begins != ends {
 			t.Errorf("%s has %d begin markers and %d end markers", name, begins, ends)
 		}
 		all.Write(b)
