@@ -23,9 +23,6 @@ const firstRelease = "cfe687c"
 // secondRelease is the commit of the release that introduced ACLs.
 const secondRelease = "ca15011"
 
-// fourthRelease is the commit of the release at protocol version 8.
-const fourthRelease = "4fa03c2"
-
 // fifthRelease is the commit of the release at protocol version 9.
 const fifthRelease = "9e6862ff"
 
