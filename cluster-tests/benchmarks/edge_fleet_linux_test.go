@@ -246,6 +246,7 @@ func (f *fleet) write(length time.Duration) (writes int) {
 		pending.Go(func() {
 			value := fmt.Appendf(nil, "%-256s", time.Now().Format(time.RFC3339Nano))
 			if _, _, err := f.home.Put(f.t.Context(), key, value); err != nil {
+				f.t.Log(time.Now().Format(time.TimeOnly), err)
 				f.failed.Add(1)
 			} else {
 				f.expected.Add(int64(sites))

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -26,7 +27,7 @@ func TestMeasureEdgeRotation(t *testing.T) {
 		c.Must(os.Rename(file+".new", file))
 	}
 	c := harness.StartCluster(t, harness.ThreeSites, func(c *harness.Cluster) {
-		file = c.NewSecret()
+		file = filepath.Join(c.Dir, "secret")
 		setSecrets(c, harness.TestSecret)
 		c.Secure = []string{"--tls", "auto", "--tls-secret-file", file}
 	})
@@ -41,17 +42,16 @@ func TestMeasureEdgeRotation(t *testing.T) {
 	var writing sync.WaitGroup
 	defer writing.Wait()
 	defer stop()
-	writing.Go(func() {
-		for ctx.Err() == nil {
-			f.write(time.Second)
-		}
-	})
 	writing.Go(func() { f.writeAtEdges(ctx) })
 	next := pki.NewSecret()
 	for _, step := range [][2]string{{next + "\n" + harness.TestSecret, "rotation_ready"}, {next, "rotation_finished"}} {
 		began := time.Now()
+		t.Log(began.Format(time.TimeOnly), "the secret file changes")
 		setSecrets(c, step[0])
-		c.Wait(3*time.Minute, step[1], func() bool { return reports(t.Context(), f.home, step[1]) })
+		c.Wait(3*time.Minute, step[1], func() bool {
+			f.write(time.Second)
+			return reports(t.Context(), f.home, step[1])
+		})
 		fmt.Printf("%s after %v\n", step[1], time.Since(began).Round(time.Second))
 		f.write(15 * time.Second) // the edges replace their links once more
 	}
@@ -81,8 +81,8 @@ func (f *fleet) writeAtEdges(ctx context.Context) {
 				url := fmt.Sprintf("http://%s:8500/v1/kv/shops/shop-%d/sale", edgeHost(site), site)
 				request := harness.Request(f.t, http.MethodPut, url, time.Now().Format(time.RFC3339Nano))
 				f.writes.Add(1)
-				if err := harness.DoJSON(f.t, request, new(bool)); err != nil {
-					f.t.Log(err)
+				if err := harness.DoJSON(nil, request, new(bool)); err != nil {
+					f.t.Log(time.Now().Format(time.TimeOnly), err)
 					f.failed.Add(1)
 				}
 			}

@@ -30,6 +30,7 @@ func (n *Network) track(c *Conn) error {
 // version would leave them open. It also passes on a change of CAs. Calls must not overlap.
 func (n *Network) Recheck() {
 	own, now := n.cfg.Keeper.Current(), n.cfg.Keeper.Now()
+	turns := maxOutdated - n.countOutdated()
 	n.open.Range(func(key, _ any) bool {
 		c := key.(*Conn)
 		err := c.peer.Check(own.Trust, now)
@@ -51,7 +52,7 @@ func (n *Network) Recheck() {
 			_ = c.Close()
 			return true
 		}
-		n.followCAs(c, own)
+		n.followCAs(c, own, &turns)
 		return true
 	})
 }
@@ -62,19 +63,35 @@ const (
 	replaceRoundTrips = 6
 )
 
+// maxOutdated limits the connections that are being replaced at once, so that their handshakes end in time.
+const maxOutdated = 50
+
+func (n *Network) countOutdated() (count int) {
+	for key := range n.open.Range {
+		if !key.(*Conn).closeAt.IsZero() {
+			count++
+		}
+	}
+	return count
+}
+
 // followCAs ends a connection that was made with other CAs than this node has now. A node without the cluster secret
 // learns of a change only from the certificates in a handshake, so each node that has changed makes its peers change.
-func (n *Network) followCAs(c *Conn, own *pki.Credentials) {
-	if c.closeAt.IsZero() && own.HasSameCAs(c.own) {
+// Announcing the end uses one of the turns.
+func (n *Network) followCAs(c *Conn, own *pki.Credentials, turns *int) {
+	switch {
+	case !c.closeAt.IsZero():
+		if time.Now().After(c.closeAt) {
+			_ = c.Close()
+		}
+	case own.HasSameCAs(c.own):
 		c.own = own
 		n.cfg.Keeper.CatchUpWith(c.peer)
-		return
-	}
-	if c.closeAt.IsZero() {
+	case !c.replaces.Load():
+		_ = c.Close()
+	case *turns > 0:
+		*turns--
 		c.closeAt = time.Now().Add(replaceTime + replaceRoundTrips*c.handshake)
 		close(c.outdated)
-	}
-	if !c.replaces.Load() || time.Now().After(c.closeAt) {
-		_ = c.Close()
 	}
 }

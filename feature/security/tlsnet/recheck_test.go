@@ -1,6 +1,7 @@
 package tlsnet
 
 import (
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -38,6 +39,47 @@ func TestRecheck_ClosesConnectionsWithInvalidCertificates(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestRecheck_ReplacesConnectionsInTurns(t *testing.T) {
+	inVirtualTime(t, func(w *world) {
+		file := filepath.Join(w.TempDir(), "secret")
+		w.must(os.WriteFile(file, []byte(secret), 0o600))
+		n1, n2 := w.node("n1", "home", &pki.Config{SecretFile: file}), w.node("n2", "home", &pki.Config{Secret: secret})
+		var links []*Conn
+		for range maxOutdated + 2 {
+			_, far, err := w.connect(n2, n1, "n1:1")
+			w.must(err)
+			far.(*Conn).Outdated()
+			links = append(links, far.(*Conn))
+		}
+		expect := func(when string, want int) (outdated []*Conn) {
+			n1.Recheck()
+			for _, c := range links {
+				select {
+				case <-c.Outdated():
+					outdated = append(outdated, c)
+				default:
+				}
+			}
+			if len(outdated) != want {
+				w.Fatalf("%s, %d connections are outdated, want %d", when, len(outdated), want)
+			}
+			return outdated
+		}
+		expect("with the same CAs", 0)
+
+		w.must(os.WriteFile(file, []byte(pki.NewSecret()+"\n"+secret), 0o600))
+		w.must(n1.keeper.Begin(w.Context()))
+		first := expect("after the change", maxOutdated)
+		expect("while none is replaced", maxOutdated)
+		w.must(first[0].Close())
+		expect("after one is replaced", maxOutdated+1)
+
+		w.pass(2 * replaceTime)
+		n1.Recheck()
+		expect("after the time for the others has passed", len(links))
+	})
 }
 
 func TestEnroll_RejectsHostNamesOfOtherSites(t *testing.T) {
