@@ -130,6 +130,10 @@ func (ss *Sessions) renew(ctx context.Context, id string) (command.Session, erro
 					return command.Session{}, command.ErrNotLeader.With("a change of the session is still being committed")
 				}
 			}
+			// The session may have expired since the lookup. Only the restarted timer prevents that.
+			if _, err := ss.session(id); err != nil {
+				continue
+			}
 			if err := ss.dropDeadline(ctx, term, id); err != nil {
 				return command.Session{}, err
 			}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
+	"github.com/holdfast-db/holdfast/node/internal/sessiontimer"
 )
 
 const sessionID = "11111111-1111-1111-1111-111111111111"
@@ -26,6 +27,26 @@ func TestRenewSession_RestartsTheTTL(t *testing.T) {
 			coretest.Must(t, coretest.Err(l.Sessions.RenewSession(n.Ctx, sessionID)))
 		}
 		coretest.Advance(21 * time.Second)
+		coretest.Is(t, coretest.Err(l.Sessions.RenewSession(n.Ctx, sessionID)), command.ErrSessionNotFound)
+	})
+}
+
+func TestRenewSession_FailsIfTheSessionExpiresAfterItsLookup(t *testing.T) {
+	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
+		createSession(n)
+		n.Raft.RemoveServer("n2", 0, 0)
+		n.Raft.RemoveServer("n3", 0, 0)
+
+		// The timers read the clock when the renewal restarts one, so the expiry is applied then.
+		beforeRestart := func() {}
+		now := func() time.Duration {
+			beforeRestart()
+			return 0
+		}
+		l.Sessions.Timers = sessiontimer.New(sessiontimer.Config{Now: now, CanStore: func() bool { return false }})
+		l.Sessions.Timers.Begin(1)
+		beforeRestart = func() { n.Apply(&command.SessionDestroy{ID: sessionID}) }
+
 		coretest.Is(t, coretest.Err(l.Sessions.RenewSession(n.Ctx, sessionID)), command.ErrSessionNotFound)
 	})
 }
