@@ -14,7 +14,7 @@ const RotateCA = "rotate-ca"
 // Secrets is implemented by targets whose voters have secret files, and whose other nodes have join tokens.
 type Secrets interface {
 	HasSecretFiles() bool
-	// NewSecret returns the cluster's secret, and one that replaces it from now on.
+	// NewSecret generates the next cluster secret, and returns it with the current one.
 	NewSecret() (old, next string)
 	SetSecrets(name string, secrets ...string) error
 	// DoctorReports reports whether a voter lists the condition with the given code.

@@ -23,8 +23,8 @@ func (s RetiredCAs) Observe(c *command.Change) error {
 	return nil
 }
 
-// ObserveNewest observes the newest state of r. If a file is corrupt, it keeps what it has read, because the restore
-// reports that, and may be of an earlier time.
+// ObserveNewest adds the retired CAs from the newest state of the backup r. A corrupt file is not an error here:
+// a restore of an earlier time may not need that file, and any other restore reports it.
 func (s RetiredCAs) ObserveNewest(ctx context.Context, r *journal.Reader) error {
 	err := r.RetryWithoutCorruptFiles(func() error {
 		newest, incomplete := r.Newest()

@@ -13,7 +13,7 @@ const (
 	minShrink = 8 << 20
 	// compactCommits limits the commits in which one Check compacts, so that updates do not wait for long.
 	compactCommits = 8
-	// shrinkEvery is the number of calls of Check for each one that may copy the file, unless space is scarce.
+	// shrinkEvery limits how often the file is copied: at most once in this many calls of Check, unless space is scarce.
 	// That is about once a minute, as on a member, so that a queue that fills and drains reuses its pages.
 	shrinkEvery = 30
 )

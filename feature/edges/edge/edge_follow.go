@@ -391,7 +391,7 @@ func (f *follower) fetch(ctx context.Context, hurry bool) (protocol.Update, erro
 		return u, err
 	}
 	if s != nil && (!s.advancesReplica || s.rewrites) {
-		return u, nil // the update proves nothing about what clients read
+		return u, nil // clients still read the old replica, so the update does not make it fresh
 	}
 
 	if u.HasProof {

@@ -102,8 +102,8 @@ func (f *follower) synchronize(ctx context.Context, p *protocol.Plan) error {
 	return nil
 }
 
-// adoptIfEqual compares the replica with the upstream, and moves it to the target if they are equal. done is false if a
-// download must follow. It then adds what it has found to facts.
+// adoptIfEqual compares the replica with the upstream, and moves it to the target if they are equal. It records the
+// result of the comparison in facts. done is false if the edge must still download the data.
 func (f *follower) adoptIfEqual(ctx context.Context, facts *syncFacts, old *edgedb.State, keys command.Subset) (done bool, _ error) {
 	equal, seen, err := f.compare(ctx, f.from, facts.target, keys, facts.lacksHistory())
 	if err != nil {

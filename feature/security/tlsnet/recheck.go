@@ -77,7 +77,7 @@ func (n *Network) countOutdated() (count int) {
 
 // followCAs ends a connection that was made with other CAs than this node has now. A node without the cluster secret
 // learns of a change only from the certificates in a handshake, so each node that has changed makes its peers change.
-// Announcing the end uses one of the turns.
+// turns is the number of connections that may still be marked as outdated; the others wait for a later call.
 func (n *Network) followCAs(c *Conn, own *pki.Credentials, turns *int) {
 	switch {
 	case !c.closeAt.IsZero():
