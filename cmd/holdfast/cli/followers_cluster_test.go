@@ -48,9 +48,10 @@ func newFollowedCluster(t *testing.T) *followedCluster {
 	c := &followedCluster{revision: 1, changed: make(chan struct{})}
 	for _, node := range []**followedNode{&c.a, &c.b} {
 		n := &followedNode{applied: 1}
-		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { c.serve(n, w, r) }))
-		t.Cleanup(s.Close)
+		s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { c.serve(n, w, r) }))
 		*node, n.address = n, s.Listener.Addr().String()
+		s.Start()
+		t.Cleanup(s.Close)
 	}
 	return c
 }
