@@ -34,6 +34,22 @@ func snapshotOf(t testing.TB, s *State) []byte {
 	return b.Bytes()
 }
 
+// snapshotWhenReady is like snapshotOf, but retries while compaction catches up with the writes that were made during
+// earlier snapshots. How long that takes depends on the machine.
+func snapshotWhenReady(t testing.TB, s *State) []byte {
+	t.Helper()
+	var b bytes.Buffer
+	for {
+		err := s.WriteSnapshot(t.Context(), func(uint64) io.Writer { return &b })
+		if err == nil {
+			return b.Bytes()
+		}
+		if !errors.Is(err, command.ErrBusy) {
+			t.Fatal(err)
+		}
+	}
+}
+
 // snapshotKeys returns the user records in a snapshot file.
 func snapshotKeys(t testing.TB, snapshot []byte) (snapfile.Info, map[string]command.Record) {
 	t.Helper()
@@ -100,8 +116,13 @@ func TestArchive_HasOneRevisionDuringWrites(t *testing.T) {
 			inOneEntry(t, s, func(b *Batch) { b.Compact(b.Revision()) }) // compact the deletes at once
 		}
 	}()
+	defer func() {
+		close(stop)
+		<-done
+	}()
+
 	for range storetest.Rounds(10) {
-		info, got := snapshotKeys(t, snapshotOf(t, s))
+		info, got := snapshotKeys(t, snapshotWhenReady(t, s))
 		mu.Lock()
 		round := rounds[info.Revision]
 		mu.Unlock()
@@ -123,8 +144,6 @@ func TestArchive_HasOneRevisionDuringWrites(t *testing.T) {
 			t.Fatalf("%d keys, it says %d; want %d", len(got), info.Keys, want)
 		}
 	}
-	close(stop)
-	<-done
 }
 
 func TestArchive_MatchesModel(t *testing.T) {
