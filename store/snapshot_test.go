@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -39,8 +40,10 @@ func snapshotOf(t testing.TB, s *State) []byte {
 func snapshotWhenReady(t testing.TB, s *State) []byte {
 	t.Helper()
 	var b bytes.Buffer
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+	defer cancel()
 	for {
-		err := s.WriteSnapshot(t.Context(), func(uint64) io.Writer { return &b })
+		err := s.WriteSnapshot(ctx, func(uint64) io.Writer { return &b })
 		if err == nil {
 			return b.Bytes()
 		}
