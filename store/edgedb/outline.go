@@ -20,9 +20,10 @@ type outline struct {
 	newest uint64
 	// first and last are hashes of the keys of the first and the last version. They show whether a key continues in the next page.
 	first, last uint64
-	// puts has a bit for each element of a leaf that is a put and the newest version of its key in that leaf, and putsSum is
-	// their checksum. A read can thus verify what it returns without reading the history in between. puts is 0 for a large leaf.
-	puts    uint64
+	// puts is a bitmap of a leaf's elements. A bit is set if the element is a put, and the leaf has no newer version of its key.
+	// It is 0 if the leaf has more than 64 elements.
+	puts uint64
+	// putsSum is the checksum of the elements in puts. It lets a read verify them without reading the history in between.
 	putsSum uint32
 	// beginsWithPut is set if the first version is a put. It is live unless an earlier page has a newer version of its key.
 	beginsWithPut bool

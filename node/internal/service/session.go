@@ -130,7 +130,7 @@ func (ss *Sessions) renew(ctx context.Context, id string) (command.Session, erro
 					return command.Session{}, command.ErrNotLeader.With("a change of the session is still being committed")
 				}
 			}
-			// The session may have expired since the lookup. Only the restarted timer prevents that.
+			// The session may have expired between the lookup and the restart of its timer.
 			if _, err := ss.session(id); err != nil {
 				continue
 			}
