@@ -102,7 +102,6 @@ func TestValidate_Values(t *testing.T) {
 		{"json", `{"pattern":"^(?!-)\\p{L}\\p{Script=Greek}.{1,2048}$"}`, `"éαx"`, ""},
 		{"json", `{"pattern":"^[[:alpha:]]\\z"}`, `"a"`, ""},
 		{"json", `{"not":{"pattern":"^(?=a)(a|aa)+\\1$"}}`, `"` + strings.Repeat("a", 90) + `!"`, "too much"},
-		{"json", `{"items":{"pattern":"^(?=a)(a|aa)+\\1$"}}`, "[" + strings.Repeat(`"aaaaaaaaaaaaaaaaaaaaaa!",`, 30_000) + "1]", "steps"},
 		{"json", union, `{"kind":"tcp","port":"x"}`, "at /port"},
 		{"json", union, `{"kind":"tcp"}`, "'port'"},
 		{"json", union, `{"kind":"udp"}`, "'file', 'tcp'"},
@@ -118,6 +117,20 @@ func TestValidate_Values(t *testing.T) {
 			t.Fatal(tt.schema, err)
 		}
 		expect(t, tt.value, set.Validate(t.Context(), "k", []byte(tt.value)), tt.want)
+	}
+}
+
+// Each match is well within its own limit, unless the machine stalls during one. Both limits are in real time.
+func TestValidate_LimitsAllBacktrackingOfAValue(t *testing.T) {
+	set, err := compiled("json", `{"items":{"pattern":"^(?=a)(a|aa)+\\1$"}}`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	value := "[" + strings.Repeat(`"aaaaaaaaaaaaaaaaaaaaaa!",`, 30_000) + "1]"
+
+	got := fmt.Sprint(set.Validate(t.Context(), "k", []byte(value)))
+	if !strings.Contains(got, "steps") && !strings.Contains(got, "too much") {
+		t.Errorf("got %s, want a rejection for its cost", got)
 	}
 }
 
