@@ -28,7 +28,6 @@ func TestCopiedVoters_DoNotStopTheirOriginals(t *testing.T) {
 			}
 			for _, n := range copies {
 				staging.Start(n)
-				n.ExitExpected = true
 			}
 			for _, n := range copies {
 				c.Wait(time.Minute, "the copy of "+n.Name+" exits", func() bool { return !n.Running() })
