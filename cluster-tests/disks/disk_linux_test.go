@@ -293,13 +293,14 @@ func TestFullDisk_FollowerCatchesUpWhenSpaceReturns(t *testing.T) {
 	c.Wait(10*time.Second, "the ballast is made again", func() bool { _, err := os.Stat(ballast); return err == nil })
 
 	// On a completely full disk, the node starts by deleting its ballast file. If the ballast is
-	// already gone, the node exits with a clear error.
-	give := fill(t, disk, 0)
+	// already gone, the node exits with a clear error. The disk is filled while the node is down, because
+	// a running node may free some space.
 	c.Kill(n3)
+	give := fill(t, disk, 0)
 	c.Start(n3)
 	c.Wait(10*time.Second, "n3 is there again, without space", func() bool { s, ok := n3.Status(); return ok && s.Disk == command.DiskFull })
-	giveMore := fill(t, disk, 0)
 	c.Kill(n3)
+	giveMore := fill(t, disk, 0)
 	c.Start(n3)
 	c.Must(n3.AwaitExit(10 * time.Second))
 	if last := harness.LastLines(n3.Log, 1); !strings.Contains(last, "cannot be updated at startup: no space left on device; free space on its disk") {
