@@ -31,6 +31,7 @@ func TestCopiedVoters_DoNotStopTheirOriginals(t *testing.T) {
 			}
 			for _, n := range copies {
 				c.Wait(time.Minute, "the copy of "+n.Name+" exits", func() bool { return !n.Running() })
+				n.ExitExpected = true
 				c.ExpectSoon(c.Nodes[0], false, n.Raft, "doctor", "--json")
 			}
 			c.Kill(c.Nodes...)
