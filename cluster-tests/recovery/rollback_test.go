@@ -32,6 +32,16 @@ func write(c *harness.Cluster, key string, values int) (last uint64) {
 	return last
 }
 
+// awaitRejoin waits until a learner that had lost writes has become a new member. Readiness does not show
+// that, because the learner serves its old state until it has a new one.
+func awaitRejoin(c *harness.Cluster, learner *harness.Node, former string) {
+	c.T.Helper()
+	c.Wait(time.Minute, learner.Name+" is another member", func() bool {
+		id := c.ID(learner)
+		return id != "" && id != former
+	})
+}
+
 // A voter whose disk is rolled back rejoins as a new member and becomes a voter again, without
 // operator action.
 func TestDiskRollback_VoterRejoinsAsNewMember(t *testing.T) {
@@ -153,6 +163,7 @@ func TestDiskRollback_OvertakenLearnerSavesTheLostWrites(t *testing.T) {
 	putBack := c.BackUp(voter)
 	write(c, "lost", 1)
 	c.WaitInSync(time.Minute, c.Nodes...)
+	former := c.ID(learner)
 	c.Stop(learner)
 	c.Kill(voter)
 	putBack()
@@ -163,15 +174,14 @@ func TestDiskRollback_OvertakenLearnerSavesTheLostWrites(t *testing.T) {
 		c.Must(err)
 	}
 	c.Start(learner)
-	var files []string
-	c.Wait(30*time.Second, "the learner has saved its changes", func() bool {
-		files, _ = filepath.Glob(filepath.Join(learner.Data, "set-aside-*.jsonl"))
-		return len(files) > 0
-	})
+	awaitRejoin(c, learner, former)
+	files, _ := filepath.Glob(filepath.Join(learner.Data, "set-aside-*.jsonl"))
+	if len(files) == 0 {
+		t.Fatal("the learner has not saved its changes")
+	}
 	if !slices.ContainsFunc(readDivergentChanges(t, files[0]), func(c divergentChange) bool { return c.Key == "lost" }) {
 		t.Errorf("%s lacks the lost write", files[0])
 	}
-	c.WaitReady(learner)
 }
 
 func TestRecovery_FollowsABackupThatWasMovedInTheLostWrites(t *testing.T) {
@@ -258,11 +268,13 @@ func TestRollback_ReportsABackupThatOnlyALearnerKnows(t *testing.T) {
 	c.ExpectSoon(n, true, "", "backup", "require", "vault/")
 	c.Expect(n, true, "", "kv", "put", "vault/a", "1")
 	c.ExpectSoon(learner, true, "1", "kv", "get", "vault/a", "--consistent")
+	former := c.ID(learner)
 	c.Stop(n)
 	putBack()
 	c.Start(n)
 	c.ExpectSoon(n, false, "security_changes_lost", "doctor")
 	c.ExpectSoon(n, false, "not journaled", "kv", "put", "vault/b", "1")
+	awaitRejoin(c, learner, former)
 }
 
 func TestRollback_KeepsTheRequirementsOfASecondWitness(t *testing.T) {
@@ -271,7 +283,9 @@ func TestRollback_KeepsTheRequirementsOfASecondWitness(t *testing.T) {
 	n, learners := c.Nodes[0], c.Nodes[1:]
 	putBack := c.BackUp(n)
 	c.Expect(n, true, "", "backup", "set", "--to", t.TempDir(), "--wait", "1m")
+	former := map[*harness.Node]string{}
 	for _, l := range learners {
+		former[l] = c.ID(l)
 		c.ExpectSoon(n, true, "", "backup", "require", l.Name+"/")
 		c.Expect(n, true, "", "kv", "put", l.Name+"/a", "1")
 		c.ExpectSoon(l, true, "1", "kv", "get", l.Name+"/a", "--consistent")
@@ -283,5 +297,6 @@ func TestRollback_KeepsTheRequirementsOfASecondWitness(t *testing.T) {
 	for _, l := range learners {
 		c.Start(l)
 		c.ExpectSoon(n, false, "not journaled", "kv", "put", l.Name+"/b", "1")
+		awaitRejoin(c, l, former[l])
 	}
 }
