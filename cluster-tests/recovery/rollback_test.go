@@ -287,7 +287,7 @@ func TestRollback_KeepsTheRequirementsOfASecondWitness(t *testing.T) {
 	for _, l := range learners {
 		former[l] = c.ID(l)
 		c.ExpectSoon(n, true, "", "backup", "require", l.Name+"/")
-		c.Expect(n, true, "", "kv", "put", l.Name+"/a", "1")
+		c.ExpectSoon(n, true, "", "kv", "put", l.Name+"/a", "1") // the stopped learner may have written the backup
 		c.ExpectSoon(l, true, "1", "kv", "get", l.Name+"/a", "--consistent")
 		c.Stop(l)
 	}
