@@ -299,6 +299,12 @@ func FuzzFastConn_RespondsLikeNetHTTP(f *testing.F) {
 				return
 			}
 		}
+		// Unlike net/http, the server rejects other protocols with advice, wherever a request may begin.
+		for i := range input {
+			if otherProtocol(input[i:]) {
+				return
+			}
+		}
 		if diff := differs(t, input, max(1, int(piece))); diff != "" {
 			t.Errorf("%q in pieces of %d: %s", input, piece, diff)
 		}
