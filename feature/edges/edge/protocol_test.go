@@ -139,7 +139,7 @@ func FuzzServer(f *testing.F) {
 		protocol.MethodHashes: exampleRanges.Encode(), protocol.MethodVersions: exampleRanges.Encode(), protocol.MethodQuery: bytesutil.MustJSON(protocol.Query{Kind: protocol.QuerySites}),
 		protocol.MethodPropose: command.AppendProposal(protocol.AppendForwarded(f.Context(), nil, "peer"), &command.Proposal{Command: &command.Put{Key: "in/key"}}),
 	}
-	for method := range protocol.MethodNextPart + 2 {
+	for method := range protocol.MethodAnswer + 2 {
 		f.Add(method, valid[method])
 		f.Add(method, valid[method][:len(valid[method])/2])
 	}
@@ -164,7 +164,12 @@ func FuzzServer(f *testing.F) {
 						t.Fatalf("method %d: %v", known, err)
 					}
 				}
-				_, _ = link.Call(t.Context(), method, req, 0)
+				ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+				_, _ = link.Call(ctx, method, req, 0)
+				if ctx.Err() != nil && method != protocol.MethodAwaitInquiry { // that one waits for an operator
+					t.Errorf("method %d has not responded", method)
+				}
+				cancel()
 			}
 		})
 	})
