@@ -14,13 +14,13 @@
 # in a build from source.
 
 # This tag follows the newest patch of the Go version in go.mod. --pull replaces an older image in the cache.
-ARG GO_VERSION=1.26
+ARG GO_VERSION=1.27
 
 # Settings that both images share. They have no shell. The one binary is the server, the command line (`docker
 # exec NAME holdfast status`) and the health check.
 FROM scratch AS base
-# HOLDFAST_CONTAINER makes a node listen on all interfaces, and lets the health check reach it without a
-# client port. See docs/operate/containers.md.
+# HOLDFAST_CONTAINER makes all interfaces the default listen address, and lets the health check reach the node
+# without a client port. See docs/operate/containers.md.
 ENV HOLDFAST_DEFAULT_DATA_DIR=/data \
     HOLDFAST_CONTAINER=1
 EXPOSE 8500 8300

@@ -11,7 +11,7 @@ SOURCE_VERSION := $(shell sed -n 's/^var version = "\(.*\)"/\1/p' cmd/holdfast/m
 VERSION     ?= $(SOURCE_VERSION)
 COMMIT      ?= $(shell git rev-parse HEAD 2>/dev/null)
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
-GOVULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.10.0
+GOVULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.11.0
 # All go commands get the same settings, so that builds, tests and tools share compiled packages. nomsgpack
 # leaves out gin's MessagePack codec, which Holdfast does not use, and cgo is off so that the binary runs on any
 # Linux. The Dockerfile and deploy/tools/release have these settings too.
@@ -112,6 +112,10 @@ bench-send: ## measure copying and comparing between clusters
 bench-expiry: ## measure how 1,000,000 keys that expire together delay other writes
 	go test -run '^TestMeasureExpiry$$' -count 1 -timeout 1h -v ./cluster-tests/benchmarks -measure $(EXPIRY_FLAGS)
 
+.PHONY: bench-deploy
+bench-deploy: ## measure how the largest deploy delays other writes, and the memory of an edge that follows it
+	go test -run '^TestMeasureDeploy$$' -count 1 -timeout 1h -v ./cluster-tests/benchmarks -measure
+
 .PHONY: bench-migrate
 bench-migrate: bin/peers/etcd ## measure mirroring from a real etcd under load
 	HOLDFAST_SOAK=1 go test -run '^TestMigrateEtcd_UnderLoad$$' -count 1 -timeout 1h -v ./cluster-tests/remotecopy
@@ -147,6 +151,10 @@ GROWTH_FLAGS ?=
 MEASURED      = -measure-out $(CURDIR)/bin $(if $(DOCS),-measure-docs $(abspath $(DOCS)))
 bench-peers: peers ## compare throughput, latency and CPU time with etcd, NATS and Consul; DOCS=docs updates the manual
 	go test -run '^TestMeasurePeers$$' -count 1 -timeout 1h -v ./cluster-tests/benchmarks -measure $(MEASURED) $(PEERS_FLAGS)
+
+.PHONY: bench-commands
+bench-commands: ## measure how each feature's cost grows, through the CLI, the HTTP API, the Go client and the web UI
+	go test -run '^TestMeasureCommands$$' -count 1 -timeout 30m -v ./cluster-tests/benchmarks -measure $(COMMANDS_FLAGS)
 
 .PHONY: bench-options
 bench-options: ## measure the CPU time of each operation with each option

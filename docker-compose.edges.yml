@@ -5,9 +5,9 @@
 #   curl http://127.0.0.1:8505/v1/kv/config/currency?raw                read in shop-1
 #   docker exec holdfast-n1 /bin/holdfast nodes                         see who feeds whom
 #
-# shop-1 is behind a firewall. Its edges s1a and s1b are attached only to the site's own network, and Docker drops
-# all packets from other networks to it. One of them dials out to the voters' peer ports, which are published on
-# that network's gateway address, and relays for the other. This needs Docker Engine on Linux.
+# The edges s1a and s1b of shop-1 listen for peers only on the site's own network, and Docker drops all packets
+# from other networks to it, as a firewall would. One of them dials out to the voters over `wan`, and relays for
+# the other.
 #
 # shop-2 has the edge s2a, which is on the network `wan` like a learner.
 #
@@ -26,13 +26,6 @@ x-edge: &edge
       condition: service_completed_successfully
 
 services:
-  n1:
-    ports: ["${HOLDFAST_SHOP_NET:-10.213.1}.1:8301:8300"]
-  n2:
-    ports: ["${HOLDFAST_SHOP_NET:-10.213.1}.1:8302:8300"]
-  n3:
-    ports: ["${HOLDFAST_SHOP_NET:-10.213.1}.1:8303:8300"]
-
   # This container sets the policy of the shops, and exits.
   shop-policy:
     image: ${HOLDFAST_IMAGE:-holdfast:local}
@@ -51,16 +44,20 @@ services:
     container_name: ${HOLDFAST_PREFIX:-holdfast}-s1a
     command:
       - agent
+      - --insecure
       - --node=s1a
       - --site=shop-1
       - --role=edge
-      - --advertise-raft=${HOLDFAST_PREFIX:-holdfast}-s1a:8300
+      - --raft=${HOLDFAST_SHOP_NET:-10.213.1}.11:8300
       - --advertise-http=${HOLDFAST_PREFIX:-holdfast}-s1a:8500
-      - --join=${HOLDFAST_SHOP_NET:-10.213.1}.1:8301
-      - --join=${HOLDFAST_SHOP_NET:-10.213.1}.1:8302
-      - --join=${HOLDFAST_SHOP_NET:-10.213.1}.1:8303
+      - --join=${HOLDFAST_PREFIX:-holdfast}-n1:8300
+      - --join=${HOLDFAST_PREFIX:-holdfast}-n2:8300
+      - --join=${HOLDFAST_PREFIX:-holdfast}-n3:8300
     ports: ["127.0.0.1:${HOLDFAST_PORT_S1A:-8505}:8500"]
-    networks: [shop-1]
+    networks:
+      shop-1:
+        ipv4_address: ${HOLDFAST_SHOP_NET:-10.213.1}.11
+      wan:
     volumes: ["s1a:/data"]
 
   s1b:
@@ -68,16 +65,20 @@ services:
     container_name: ${HOLDFAST_PREFIX:-holdfast}-s1b
     command:
       - agent
+      - --insecure
       - --node=s1b
       - --site=shop-1
       - --role=edge
-      - --advertise-raft=${HOLDFAST_PREFIX:-holdfast}-s1b:8300
+      - --raft=${HOLDFAST_SHOP_NET:-10.213.1}.12:8300
       - --advertise-http=${HOLDFAST_PREFIX:-holdfast}-s1b:8500
-      - --join=${HOLDFAST_SHOP_NET:-10.213.1}.1:8301
-      - --join=${HOLDFAST_SHOP_NET:-10.213.1}.1:8302
-      - --join=${HOLDFAST_SHOP_NET:-10.213.1}.1:8303
+      - --join=${HOLDFAST_PREFIX:-holdfast}-n1:8300
+      - --join=${HOLDFAST_PREFIX:-holdfast}-n2:8300
+      - --join=${HOLDFAST_PREFIX:-holdfast}-n3:8300
     ports: ["127.0.0.1:${HOLDFAST_PORT_S1B:-8506}:8500"]
-    networks: [shop-1]
+    networks:
+      shop-1:
+        ipv4_address: ${HOLDFAST_SHOP_NET:-10.213.1}.12
+      wan:
     volumes: ["s1b:/data"]
 
   s2a:
@@ -85,6 +86,7 @@ services:
     container_name: ${HOLDFAST_PREFIX:-holdfast}-s2a
     command:
       - agent
+      - --insecure
       - --node=s2a
       - --site=shop-2
       - --role=edge

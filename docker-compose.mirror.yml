@@ -38,6 +38,7 @@ services:
     restart: unless-stopped
     command:
       - agent
+      - --insecure
       - --node=home
       - --site=home
       - --home
@@ -55,6 +56,7 @@ services:
     restart: unless-stopped
     command:
       - agent
+      - --insecure
       - --node=east
       - --site=east
       - --home
@@ -68,11 +70,11 @@ services:
 
   to-home:
     <<: *job
-    command: [mirror, east/, --id=to-home, "--to=http://${HOLDFAST_PREFIX:-holdfast-mirror}-home:8500"]
+    command: [copy, mirror, east/, --id=to-home, "--to=http://${HOLDFAST_PREFIX:-holdfast-mirror}-home:8500"]
 
   from-home:
     <<: *job
-    command: [mirror, "", --except=east/, --forward, --id=from-home, "--from=http://${HOLDFAST_PREFIX:-holdfast-mirror}-home:8500"]
+    command: [copy, mirror, "", --all, --except=east/, --forward, --id=from-home, "--from=http://${HOLDFAST_PREFIX:-holdfast-mirror}-home:8500"]
 
 networks:
   home-site:

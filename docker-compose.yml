@@ -5,6 +5,8 @@
 #   curl -X PUT -d hello http://127.0.0.1:8500/v1/kv/greeting      write at home
 #   curl http://127.0.0.1:8503/v1/kv/greeting?raw                  read in the east
 #
+# The nodes have no authentication (--insecure), so their ports are published only on 127.0.0.1.
+#
 # To cut east off, and to reconnect it:
 #
 #   docker network disconnect holdfast-wan holdfast-e1
@@ -46,6 +48,7 @@ services:
     container_name: ${HOLDFAST_PREFIX:-holdfast}-n1
     command:
       - agent
+      - --insecure
       - --node=n1
       - --site=home
       - --home
@@ -64,6 +67,7 @@ services:
     container_name: ${HOLDFAST_PREFIX:-holdfast}-n2
     command:
       - agent
+      - --insecure
       - --node=n2
       - --site=home
       - --home
@@ -82,6 +86,7 @@ services:
     container_name: ${HOLDFAST_PREFIX:-holdfast}-n3
     command:
       - agent
+      - --insecure
       - --node=n3
       - --site=home
       - --home
@@ -100,6 +105,7 @@ services:
     container_name: ${HOLDFAST_PREFIX:-holdfast}-e1
     command:
       - agent
+      - --insecure
       - --node=e1
       - --site=east
       - --role=learner
@@ -117,6 +123,7 @@ services:
     container_name: ${HOLDFAST_PREFIX:-holdfast}-w1
     command:
       - agent
+      - --insecure
       - --node=w1
       - --site=west
       - --role=learner

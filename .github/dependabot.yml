@@ -6,6 +6,7 @@ updates:
       interval: weekly
     ignore:
       - dependency-name: github.com/hashicorp/raft # the node relies on the behaviour of v1.7.3
+      - dependency-name: golang.org/x/exp # later versions of apidiff break loadAPI in cluster-tests/compat
     groups:
       libraries:
         patterns: ["*"]

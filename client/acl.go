@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/tlsfiles"
 )
 
 // Anonymous is the accessor ID of the anonymous token, which applies to requests that carry no
@@ -302,10 +303,10 @@ func writeACL[T any](ctx context.Context, c *Client, path string, v T, modifyInd
 // EnvironmentToken returns the ACL token that Consul's environment variables specify, for use as
 // [Config].Token. Like Consul's tools, it prefers the contents of the file named by
 // CONSUL_HTTP_TOKEN_FILE, and falls back to CONSUL_HTTP_TOKEN. It returns "" if neither is set, and
-// an error if the file cannot be read.
+// an error if the file cannot be read. To follow that file, also set [Config].TokenFile to its path.
 func EnvironmentToken() (string, error) {
 	if path := os.Getenv("CONSUL_HTTP_TOKEN_FILE"); path != "" {
-		text, err := readText(path)
+		text, err := tlsfiles.ReadText(path)
 		if token := strings.TrimSpace(string(text)); err != nil || token != "" {
 			return token, err
 		}

@@ -65,7 +65,7 @@ func (c *Client) Cache(ctx context.Context, prefix string, o CacheOptions) (*Cac
 	}
 	o.Heartbeat = cmp.Or(o.Heartbeat, DefaultCacheHeartbeat)
 	cache := &Cache{done: make(chan struct{})}
-	f := &cacheFollower{follower: c.newFollower(prefix, ""), cache: cache, options: o}
+	f := &cacheTracker{tracker: c.newTracker(prefix, ""), cache: cache, options: o}
 	if err := f.start(ctx); err != nil {
 		f.close()
 		return nil, err

@@ -17,8 +17,6 @@ import (
 // Unlike a stream, such a response ends at the end of a revision and states the node's staleness.
 
 var (
-	// errReload means that the cached records are no basis for the changes that a node has sent.
-	errReload = errors.New("the cluster's history or the token's permissions have changed")
 	// errOlderListing ends a listing that would take the cache back to an earlier revision.
 	errOlderListing = errors.New("the node's state is older than the cache")
 	// errCameBackEmpty means that the cache keeps its keys, because the cluster may have lost them by mistake.
@@ -35,30 +33,20 @@ func needsReload(err error) bool {
 	return errors.Is(err, errReload) || errors.Is(err, command.ErrCompacted)
 }
 
-// cacheFollower updates a Cache. Only one goroutine uses it at a time.
-type cacheFollower struct {
-	*follower
+// cacheTracker updates a Cache. Only one goroutine uses it at a time.
+type cacheTracker struct {
+	*tracker
 	cache   *Cache
 	options CacheOptions
-	state   *cacheState // nil until the first load is complete
+	state   *prefixReplica // nil until the first load is complete
 	// backlog is the revision that the node had when it sent the first unpublished change, which was at
 	// the time backlogSince. It is 0 if all changes are published.
 	backlog      uint64
 	backlogSince time.Time
 }
 
-// cacheState is the follower's own, modifiable version of the cache's contents.
-type cacheState struct {
-	records   recordTree
-	revision  uint64
-	freshAsOf time.Time
-	cluster   string        // empty if the node is too old to report it
-	rules     string        // Meta.rules of the listing
-	last      *responseInfo // the last list of changes; nil if there was none yet
-}
-
 // start loads the cache for the first time. It retries temporary failures until ctx is done.
-func (f *cacheFollower) start(ctx context.Context) error {
+func (f *cacheTracker) start(ctx context.Context) error {
 	for backoff := (retry.Backoff{Min: minRetryDelay, Max: maxRetryDelay}); ; {
 		err := f.load(ctx)
 		if err == nil {
@@ -81,7 +69,7 @@ func (f *cacheFollower) start(ctx context.Context) error {
 }
 
 // run keeps the cache up to date until ctx is done.
-func (f *cacheFollower) run(ctx context.Context) {
+func (f *cacheTracker) run(ctx context.Context) {
 	backoff := retry.Backoff{Min: minRetryDelay, Max: maxRetryDelay}
 	for update := f.follow; ; {
 		err := update(ctx)
@@ -96,9 +84,7 @@ func (f *cacheFollower) run(ctx context.Context) {
 			backoff.Reset()
 			continue
 		}
-		// A cluster that was unavailable may have been rolled back, and may have reused the cache's
-		// revision since. Only a new listing shows that. An overloaded cluster is spared the work.
-		if apiErr, ok := err.(*Error); !ok || (apiErr.Status != http.StatusTooManyRequests && !errors.Is(err, command.ErrBusy)) {
+		if spoilsReplica(err) {
 			update = f.load
 		}
 		if !backoff.Wait(ctx) {
@@ -108,11 +94,11 @@ func (f *cacheFollower) run(ctx context.Context) {
 }
 
 // report records the result of an attempt.
-func (f *cacheFollower) report(err error) {
+func (f *cacheTracker) report(err error) {
 	if err != nil {
 		f.failed(err)
 	} else {
-		f.succeeded(f.state.last.meta)
+		f.succeeded(f.state.last)
 		if f.cache.Err() == nil {
 			return
 		}
@@ -124,7 +110,7 @@ func (f *cacheFollower) report(err error) {
 }
 
 // follow waits for changes for up to one heartbeat, and publishes the result.
-func (f *cacheFollower) follow(ctx context.Context) error {
+func (f *cacheTracker) follow(ctx context.Context) error {
 	began, before := time.Now(), f.state.revision
 	wait := f.options.Heartbeat
 	if f.backlog > 0 {
@@ -135,7 +121,7 @@ func (f *cacheFollower) follow(ctx context.Context) error {
 		return err
 	}
 	if changed && f.backlog == 0 {
-		f.backlog, f.backlogSince = max(f.state.revision, f.state.last.meta.Applied), time.Now()
+		f.backlog, f.backlogSince = max(f.state.revision, f.state.last.Applied), time.Now()
 	}
 	// A backlog may take several lists, and the states between them may have been rolled back since.
 	if f.state.revision >= f.backlog || time.Since(f.backlogSince) >= maxUnpublished {
@@ -150,9 +136,9 @@ func (f *cacheFollower) follow(ctx context.Context) error {
 
 // load replaces the contents of the cache with a new listing. The old contents stay visible until it
 // is complete.
-func (f *cacheFollower) load(ctx context.Context) (err error) {
+func (f *cacheTracker) load(ctx context.Context) (err error) {
 	old := f.state
-	var next *cacheState
+	var next *prefixReplica
 	if old == nil {
 		next, err = f.list(ctx, nil)
 	} else if next, err = f.list(ctx, old, Stale()); err == errOlderListing {
@@ -162,9 +148,6 @@ func (f *cacheFollower) load(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := f.checkAnonymous(ctx); err != nil {
-		return err
-	}
 	emptied := old != nil && old.records.Len() > 0 && next.records.Len() == 0
 	if emptied && old.cluster != next.cluster && old.cluster != "" && next.cluster != "" {
 		return errCameBackEmpty
@@ -172,7 +155,7 @@ func (f *cacheFollower) load(ctx context.Context) (err error) {
 	if old != nil && old.cluster == next.cluster && old.revision <= next.revision {
 		next.freshAsOf = old.freshAsOf
 	}
-	if _, err := f.advance(ctx, next); err != nil { // establishes the age
+	if _, err := f.advance(ctx, next); err != nil { // establishes the age, and the token's rights
 		return err
 	}
 	f.state = next
@@ -180,7 +163,7 @@ func (f *cacheFollower) load(ctx context.Context) (err error) {
 	return nil
 }
 
-func (f *cacheFollower) publish(changed bool) {
+func (f *cacheTracker) publish(changed bool) {
 	s := f.state
 	f.backlog = 0
 	f.cache.publish(CacheView{records: s.records.Copy(), revision: s.revision, freshAsOf: s.freshAsOf}, changed)
@@ -188,12 +171,12 @@ func (f *cacheFollower) publish(changed bool) {
 
 // list reads all records under the prefix. If floor is not nil, list returns errOlderListing as soon
 // as the listing turns out to be of an earlier revision of the same cluster.
-func (f *cacheFollower) list(ctx context.Context, floor *cacheState, opts ...ReadOption) (*cacheState, error) {
+func (f *cacheTracker) list(ctx context.Context, floor *prefixReplica, opts ...ReadOption) (*prefixReplica, error) {
 	o := read(opts)
-	asFollower(&o)
+	asTracker(&o)
 	o.query.Set("init", "")
-	s := new(cacheState)
-	w := watcher{c: f.c, follower: f.follower, onlyLists: true, request: o.request("/v1/changes/" + f.prefix)}
+	s := new(prefixReplica)
+	w := watcher{c: f.c, tracker: f.tracker, onlyLists: true, request: o.request("/v1/changes/" + f.prefix)}
 	w.request.accept = acceptStream
 	w.fn = func(e Event) error {
 		revision, _, _ := strings.Cut(e.ID, "@")
@@ -215,63 +198,27 @@ func (f *cacheFollower) list(ctx context.Context, floor *cacheState, opts ...Rea
 
 // advance applies the next list of changes to s, and reports whether there were any. It leaves s
 // unchanged if it fails.
-func (f *cacheFollower) advance(ctx context.Context, s *cacheState, opts ...ReadOption) (changed bool, err error) {
-	sent := time.Now()
-	changes, a, err := f.c.changes(ctx, "/v1/changes/"+f.prefix, Span{From: s.revision + 1}, read(append(opts, Stale(), asFollower)))
+func (f *cacheTracker) advance(ctx context.Context, s *prefixReplica, opts ...ReadOption) (changed bool, err error) {
+	b, err := f.changesAfter(ctx, s, Span{}, opts...)
 	switch {
 	case err != nil:
 		return false, err
-	case a.meta.Filtered && !f.options.Partial:
-		return false, f.forbiddenError(a.meta.Address, "the token")
-	case f.leavesStale(ctx, a.meta):
+	case b.meta.Filtered && !f.options.Partial:
+		return false, f.forbiddenError(b.meta.Address, "the token")
+	case b.meta.rules != "" && !f.options.Partial: // Only the rules show such a client that a response is filtered.
+		return false, f.forbiddenError(b.meta.Address, "a client without a token")
+	case f.leavesStale(ctx, b.meta):
 		return f.advance(ctx, s)
-	case !s.continuesWith(&a):
+	case s.last.Address != "" && b.meta.Filtered != s.last.Filtered:
 		return false, errReload
 	}
-	for _, ch := range changes {
-		if ch.Op == OpDelete {
-			s.records.Delete(ch.Record.Key)
-		} else {
-			storeRecord(&s.records, ch.Record)
-		}
+	if err := s.apply(b); err != nil {
+		return false, err
 	}
-	s.revision, s.last = max(s.revision+1, a.next)-1, &a
-	// The node's staleness applies to the cache only if the cache has all that the node had.
-	if asOf := a.meta.freshAsOf(sent); s.revision >= a.meta.Applied && asOf.After(s.freshAsOf) {
-		s.freshAsOf = asOf
-	}
-	return len(changes) > 0, nil
+	return len(b.changes) > 0, nil
 }
 
-// continuesWith reports whether the changes in a response can be applied to s.
-func (s *cacheState) continuesWith(a *responseInfo) bool {
-	if s.rules != a.meta.rules || (s.cluster != "" && a.meta.cluster != "" && s.cluster != a.meta.cluster) {
-		return false
-	}
-	if s.last == nil {
-		return true
-	}
-	// Each edge counts the replacements of its history by itself.
-	return a.meta.Filtered == s.last.meta.Filtered && (a.meta.Node != s.last.meta.Node || a.history == s.last.history)
-}
-
-// checkAnonymous returns an error if the client has no token, and ACLs hide keys under the prefix
-// from it. Nodes do not tell such a client that they have filtered a response.
-func (f *cacheFollower) checkAnonymous(ctx context.Context) error {
-	if f.c.token != "" || f.c.login != nil || f.options.Partial {
-		return nil
-	}
-	decisions, meta, err := f.c.Authorize(ctx, "", Permission{Resource: "key_prefix", Access: "read", Segment: f.prefix})
-	switch {
-	case ctx.Err() != nil, isTemporary(err):
-		return err
-	case len(decisions) == 1 && !decisions[0].Allow:
-		return f.forbiddenError(meta.Address, "a client without a token")
-	}
-	return nil // Any other error means that the node has no ACLs, or cannot tell.
-}
-
-func (f *cacheFollower) forbiddenError(address, who string) error {
+func (f *cacheTracker) forbiddenError(address, who string) error {
 	return &Error{
 		Address: address, Status: http.StatusForbidden, Code: command.ErrForbidden.Code, sentinel: command.ErrForbidden,
 		Message: fmt.Sprintf("permission denied: %s may not read all keys under %q", who, f.prefix),

@@ -108,13 +108,14 @@ func (l *cachedCluster) respond(r *http.Request) (*http.Response, error) {
 		w.Header().Set("X-Holdfast-"+name, fmt.Sprint(value))
 	}
 	w.Header().Set("X-Consul-Results-Filtered-By-ACLs", fmt.Sprint(l.filtered))
+	if l.anonymous {
+		w.Header().Set("X-Holdfast-Rules", "1")
+	}
 	fail := func(status int, code string) {
 		w.WriteHeader(status)
 		fmt.Fprintf(w, `{"Error":%q,"Message":"failed"}`, code)
 	}
 	switch {
-	case r.Method != http.MethodGet:
-		fmt.Fprintf(w, `[{"Allow":%v}]`, !l.anonymous)
 	case q.Has("consistent") && !n.cutAt.IsZero():
 		fail(http.StatusServiceUnavailable, command.ErrNoLeader.Code)
 	case q.Has("keys"), r.URL.Path == "/readyz", r.URL.Path == "/healthz":
@@ -246,7 +247,7 @@ func TestCache_IsNotFreshUntilItHasCaughtUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newCachedCluster(t, "x=1", "x=2")
 		c, _ := New(Config{Addresses: []string{"a"}, HTTP: &http.Client{Transport: stream(l.respond)}})
-		f, s := cacheFollower{follower: c.newFollower("", "")}, new(cacheState)
+		f, s := cacheTracker{tracker: c.newTracker("", "")}, new(prefixReplica)
 		for _, fresh := range []bool{false, true} {
 			if _, err := f.advance(t.Context(), s); err != nil || s.freshAsOf.IsZero() == fresh {
 				t.Errorf("at revision %d, the state is fresh as of %v: %v", s.revision, s.freshAsOf, err)

@@ -29,6 +29,8 @@ func TestCampaign_ReleasesALockWonAsItIsCanceled(t *testing.T) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		w.Header().Set("X-Consul-Index", "1")
 		switch {
+		case r.Method == http.MethodPost:
+			refuseLikeAnOlderNode(w)
 		case r.URL.Path == "/v1/session/create":
 			_, _ = io.WriteString(w, `{"ID":"s"}`)
 		case r.URL.Path == "/v1/lock/k":

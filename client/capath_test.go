@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestLoadCAPath_SkipsEntriesWithoutCertificates(t *testing.T) {
+func TestTLSConfig_SkipsEntriesWithoutCertificates(t *testing.T) {
 	server := httptest.NewTLSServer(nil)
 	server.Close()
 	dir := t.TempDir()
@@ -17,13 +17,13 @@ func TestLoadCAPath_SkipsEntriesWithoutCertificates(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := loadCAPath(dir); err == nil {
+	if _, err := (TLS{CAPath: dir}).Config(); err == nil {
 		t.Error("a directory without certificates was accepted")
 	}
 	if err := os.WriteFile(filepath.Join(dir, "ca.crt"), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := loadCAPath(dir); err != nil {
+	if _, err := (TLS{CAPath: dir}).Config(); err != nil {
 		t.Error(err)
 	}
 }

@@ -56,6 +56,10 @@ type Config struct {
 	TLS *tls.Config
 	// Token is the secret of the ACL token to send with every request. It may be empty.
 	Token string
+	// TokenFile names a file with the secret, which New reads unless Token is set. The client switches to a new secret in that
+	// file as soon as a node accepts it, provided that it has the same root prefix. It looks at the file about once a second while
+	// it makes requests, and whenever a request is denied. Watches, caches, sessions and locks continue with the new token.
+	TokenFile string
 	// Login, if not nil, is used instead of Token. The client then logs in at its first request, and
 	// again before each token expires. Watches, caches, sessions and locks continue with the new token.
 	Login *Login
@@ -95,8 +99,8 @@ type Config struct {
 	// default read that has skipped one is served as a Stale read if the other servers have no leader.
 	AllowServer func(context.Context, *x509.Certificate) error
 	// OnHealth, if not nil, is called when the client's caches, watches, locks or calls of Follow
-	// stop being up to date, when the kind of problem changes, and when all of them have recovered.
-	// Calls do not overlap. They delay those followers, so OnHealth must not block or stop one.
+	// stop being up to date, when the cause of the problem changes, and when all of them have recovered.
+	// Calls do not overlap. They delay those operations, so OnHealth must not block or stop one.
 	OnHealth func(FollowerHealth)
 	// OnRightsLost, if not nil, is called when the token loses the right to read some keys under a watched prefix, so
 	// that the watch omits their changes. Calls may overlap, and must not block.
@@ -120,7 +124,8 @@ type Client struct {
 	timeout time.Duration
 	// allowsForSize is set if the timeout is the default, which grows with the size of a request.
 	allowsForSize bool
-	cfg           Config // with its defaults
+	tokenFile     *tokenFile // nil without Config.TokenFile
+	cfg           Config     // with its defaults
 	dial          func(ctx context.Context, address string, order netdial.Order) (net.Conn, error)
 	// current is the index in servers of the server that the next request tries first.
 	current  atomic.Int64
@@ -129,7 +134,7 @@ type Client struct {
 	rebuilt  rebuildCheck
 	seen     revisionTracker
 	rootSite rootSite
-	// followed has as its keys the addresses whose responses a follower has used.
+	// followed has as its keys the addresses whose responses a tracker has used.
 	followed sync.Map
 	cluster  followedCluster
 	watches  watchGroups
@@ -138,14 +143,16 @@ type Client struct {
 	// listMu serializes changes of servers, and guards resolved, which has the IP addresses of each configured name.
 	listMu   sync.Mutex
 	resolved map[string][]net.IPAddr
-	// lockStreak counts acquisitions of locks; see tryFirstAfter.
-	lockStreak atomic.Int64
+	// sessionIDs generates the IDs of the sessions of locks.
+	sessionIDs command.SessionIDs
+	// abandoning has as its keys a context for each lock that is being given up in the background, which ends afterwards.
+	abandoning sync.Map
 	// shared holds the multiplexed connections. It is nil if Config.HTTP is set.
 	shared *sharedConns
 }
 
 // New returns a client for the given configuration. It does not connect to any server. It returns
-// an error only if an address, cfg.Login, cfg.RootSite or cfg.Reason is invalid.
+// an error only if an address, cfg.Login, cfg.RootSite or cfg.Reason is invalid, or if it finds no secret in cfg.TokenFile.
 func New(cfg Config) (*Client, error) {
 	if err := command.CheckReason(cfg.Reason); err != nil {
 		return nil, fmt.Errorf("invalid reason: %w", err)
@@ -165,6 +172,12 @@ func New(cfg Config) (*Client, error) {
 		cfg.DialTimeout = DefaultDialTimeout
 	}
 	cfg.Token = strings.TrimSpace(cfg.Token)
+	if cfg.Token == "" && cfg.TokenFile != "" {
+		var err error
+		if cfg.Token, err = readSecret(cfg.TokenFile); err != nil {
+			return nil, fmt.Errorf("read the token: %w", err)
+		}
+	}
 
 	c := &Client{token: cfg.Token, reason: cfg.Reason, timeout: cfg.Timeout, allowsForSize: allowsForSize}
 	c.given = route.Given{Addresses: slices.Clone(cfg.Addresses), TLS: hasSettings(cfg.TLS)}
@@ -174,8 +187,11 @@ func New(cfg Config) (*Client, error) {
 	}
 	c.cluster.surveyor, c.cluster.addresses = make(chan struct{}, 1), map[string]addressCluster{}
 	c.health.rightsLost, c.health.rightsGained = cfg.OnRightsLost, cfg.OnRightsGained
-	c.health.report, c.health.problems = cfg.OnHealth, map[*follower]FollowerHealth{}
+	c.health.report, c.health.problems = cfg.OnHealth, map[*tracker]FollowerHealth{}
 
+	if cfg.TokenFile != "" {
+		c.tokenFile = newTokenFile(c, cfg.TokenFile)
+	}
 	if cfg.Login != nil {
 		if cfg.Token != "" {
 			return nil, errors.New("set only one of Token and Login")
@@ -209,8 +225,11 @@ func New(cfg Config) (*Client, error) {
 func (c *Client) Addresses() []string { return addresses(c.seeds) }
 
 // Close closes idle connections. It does not interrupt requests in progress, and it does not stop
-// watches or release locks.
+// watches or release locks. It waits for the cleanup of a canceled [Client.Lock], so call it before the program exits.
 func (c *Client) Close() {
+	for ctx := range c.abandoning.Range {
+		<-ctx.(context.Context).Done()
+	}
 	for _, e := range c.endpoints.Range {
 		e.(*endpoint).close()
 	}
@@ -252,12 +271,14 @@ type Meta struct {
 	Filtered bool
 	// UnfinishedMirror is set by [Client.Count] if a mirror has not copied all keys under the prefix.
 	UnfinishedMirror bool
+	// NotMirrored is set by [Client.Count] if the node states that no mirror writes keys under the prefix.
+	NotMirrored bool
 	// KnownLeader reports whether the responding node knows of a leader.
 	KnownLeader bool
 	// LastContact is the time since the responding node last heard from the leader.
 	LastContact time.Duration
 	// AwaitTimeout reports that a write with the Await or Journaled option was committed, but did
-	// not reach the requested sites or journals in time.
+	// not reach the requested sites or journals in time. See [ErrAwaitTimeout].
 	AwaitTimeout bool
 	// Behind reports that a write was committed, but the responding node did not apply it in time.
 	// A default read on that node waits for the write, whereas a Stale read may not see it yet.
@@ -274,6 +295,8 @@ type Meta struct {
 	// ExcludedSites is a comma-separated list of the first 20 awaited sites whose edges hold none of the
 	// written keys. Those edges confirm the revision without receiving the keys.
 	ExcludedSites string
+	// Undelivered is set if that is true of every awaited site.
+	Undelivered bool
 	// ExcludedKeys is a comma-separated list of the first 5 written keys that no awaited site holds, URL-encoded.
 	ExcludedKeys string
 	// UncheckedSites is a comma-separated list of the first 20 awaited sites whose policies the node does not know.
@@ -292,7 +315,10 @@ type Meta struct {
 	rootSite  string // the value of headerRootSite
 	siteNodes string // the value of headerSiteNodes
 	cluster   string // the cluster's ID, if the response states it
-	rules     string // identifies the ACL rules that have filtered a response with changes
+	rules     string // identifies the ACL rules that have filtered a listing or a list of changes
+	history   uint64 // the number of times that the node has replaced its history
+	// statesHistory is not set for the listings of earlier releases, which lack rules and history.
+	statesHistory bool
 
 	nth          int  // with Address, the serverID
 	stranded     bool // see package heartbeat
@@ -313,6 +339,10 @@ type request struct {
 	// write marks a request that could take effect twice if it were repeated. It fails over only if
 	// the failed attempt certainly had no effect.
 	write bool
+	// recovers marks a write whose caller copes with an unknown outcome by itself. It leaves a silent connection like a read.
+	recovers bool
+	// begins marks the first request of a lock, which looks for a working server as quickly as a tracker's read.
+	begins bool
 	// The field reads is set for a request that reads the store. defaultMode is set for a read
 	// without a consistency option, for which the client ensures monotonic reads.
 	reads, defaultMode bool
@@ -324,9 +354,9 @@ type request struct {
 	leading *[]command.Record
 	// dog, if not nil, is reset whenever part of a plain response arrives.
 	dog *watchdog
-	// monitored marks a request that leaves a server that hangs, and follows one of a follower. See policyFor.
+	// monitored marks a request that leaves a server that hangs, and follows one of a tracker. See policyFor.
 	monitored, follows bool
-	// isProbe marks a read with which a follower checks a server.
+	// isProbe marks a read with which a tracker checks a server.
 	isProbe bool
 	// lockKey is the key of the lock that makes the request, which then goes only to the followed cluster.
 	lockKey string
@@ -397,9 +427,6 @@ type responseInfo struct {
 	next    uint64 // revision at which the next page of changes starts; 0 if there is none
 	hasTTL  bool   // the node has confirmed the TTL of a write
 	compact bool   // the body is in the encoding of package compact
-	// history is set for lists of changes. It changes when the responding edge replaces revisions that
-	// it has served.
-	history uint64
 }
 
 // do sends r, failing over between servers, and decodes the response body into v. It retries a
@@ -411,13 +438,28 @@ func (c *Client) do(ctx context.Context, r request, v any) (responseInfo, error)
 		}
 		return c.tryAll(ctx, r, v)
 	}
+
+	// Each token has its own idempotency keys, so all attempts must use the same one.
+	var got responseInfo
+	var err error
+	if c.tokenFile != nil {
+		err = c.tokenFile.use(ctx, r.follows, func(secret string) (bool, error) {
+			r.token = secret
+			got, err = c.tryUntilDecided(ctx, r, v)
+			return true, err // A denial is returned only if no attempt may have taken effect.
+		})
+		return got, err
+	}
 	if c.needsLogin(&r) {
-		// Each token has its own idempotency keys, so all attempts must use the same one.
-		var err error
 		if r.token, err = c.login.secret(ctx); err != nil {
-			return responseInfo{}, err
+			return got, err
 		}
 	}
+	return c.tryUntilDecided(ctx, r, v)
+}
+
+// tryUntilDecided is like tryAll for a write with an idempotency key, which it repeats while the outcome is unknown.
+func (c *Client) tryUntilDecided(ctx context.Context, r request, v any) (responseInfo, error) {
 	var unknown error // the error of an earlier attempt that may have taken effect
 	for failed, seen := 0, c.seen.revision.Load(); ; r.retriesFrom = seen {
 		a, err := c.tryAll(ctx, r, v)
@@ -442,8 +484,8 @@ func (c *Client) do(ctx context.Context, r request, v any) (responseInfo, error)
 // idempotent write, even if the outcome of an earlier attempt was unknown. Any other rejection says
 // nothing about earlier attempts.
 func decided(err error) bool {
-	rejected := errors.Is(err, command.ErrKeyReused) || errors.Is(err, command.ErrInvalidSession)
-	unconfirmed := errors.Is(err, command.ErrNotJournaled) || errors.Is(err, command.ErrLockUnconfirmed)
+	rejected := errors.Is(err, command.ErrKeyReused) || errors.Is(err, command.ErrInvalidSession) || hasCode(err, "changed")
+	unconfirmed := errors.Is(err, command.ErrNotJournaled) || errors.Is(err, command.ErrAwaitTimeout) || errors.Is(err, command.ErrLockUnconfirmed)
 	return err == nil || rejected || unconfirmed
 }
 
@@ -519,6 +561,11 @@ func (c *Client) tryAll(ctx context.Context, r request, v any) (responseInfo, er
 		if err != nil && errors.Is(context.Cause(ctx), errStalled) {
 			err = context.DeadlineExceeded
 		}
+		if e, ok := errors.AsType[*Error](err); ok && e.committed != nil {
+			got.meta = *e.committed
+			c.seen.note(got.meta.Index)
+			_ = decode(got, []byte(e.result), v) // a large result is missing
+		}
 		if err != nil {
 			return sent, err
 		}
@@ -538,10 +585,7 @@ func (c *Client) tryAll(ctx context.Context, r request, v any) (responseInfo, er
 			return true, foreignError(s, res.Response(), err.Error())
 		}
 
-		if r.query.Has("journaled") && meta.Journaled == "" {
-			meta.AwaitTimeout = true // Older nodes ignore the parameter and report no timeout.
-		}
-		got = responseInfo{meta: meta, next: res.next, hasTTL: res.hasTTL, history: res.history}
+		got = responseInfo{meta: meta, next: res.next, hasTTL: res.hasTTL}
 		return true, nil
 	}
 

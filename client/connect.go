@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/internal/httpwire/heartbeat"
 	"github.com/holdfast-db/holdfast/internal/httpwire/route"
+	"github.com/holdfast-db/holdfast/internal/tlsfiles"
 	"github.com/holdfast-db/holdfast/internal/util/netdial"
 )
 
@@ -62,7 +63,10 @@ func (c *Client) httpClient(s server) *http.Client {
 		MaxIdleConnsPerHost: 256,
 		IdleConnTimeout:     90 * time.Second,
 	}
-	if !isProxied(s) {
+	var transport http.RoundTripper = t
+	if isProxied(s) {
+		transport = tlsfiles.Transport(t) // net/http makes the handshake in a tunnel
+	} else {
 		t.DialTLSContext = func(ctx context.Context, network, address string) (net.Conn, error) {
 			began := time.Now()
 			conn, err := t.DialContext(ctx, network, address)
@@ -72,7 +76,7 @@ func (c *Client) httpClient(s server) *http.Client {
 			return c.handshake(ctx, s, conn, time.Since(began))
 		}
 	}
-	return &http.Client{Transport: t, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	return &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 }
 
 // handshake starts TLS on a connection to s. Its timeout grows with the time that the dial took, because it needs up to two round trips.
@@ -98,7 +102,7 @@ func (c *Client) handshake(ctx context.Context, s server, conn net.Conn, dialed 
 
 // secure returns a TLS connection to s whose handshake has not begun.
 func (cfg *Config) secure(s server, conn net.Conn) *tls.Conn {
-	conf := cmp.Or(cfg.TLS, &tls.Config{}).Clone()
+	conf := tlsfiles.Current(cfg.TLS)
 	conf.ServerName, conf.NextProtos = cmp.Or(conf.ServerName, s.base.Hostname()), []string{"http/1.1"}
 	return tls.Client(conn, conf)
 }
@@ -144,7 +148,7 @@ func (cfg *Config) dial(ctx context.Context, address string, order netdial.Order
 	if !secure {
 		return d.DialContext(ctx, "unix", path)
 	}
-	conf := cmp.Or(cfg.TLS, &tls.Config{}).Clone()
+	conf := tlsfiles.Current(cfg.TLS)
 	conf.ServerName = cmp.Or(conf.ServerName, "localhost")
 	return (&tls.Dialer{NetDialer: d, Config: conf}).DialContext(ctx, "unix", path)
 }

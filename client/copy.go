@@ -87,7 +87,7 @@ func (c *Client) copyKeys(ctx context.Context, path, from, to string, o CopyOpti
 		r := waits.request(http.MethodPut, body)
 		r.path, r.contentType, r.keepTTLs = path, "application/json", o.Strict
 		var step command.CopyResult
-		if meta, err = c.doMeta(ctx, r, &step); err != nil {
+		if meta, err = c.doMeta(ctx, r, &step); hasFailed(err) { // the wait of the last step covers the others
 			return sum, meta, err
 		}
 		sum.Keys, sum.Bytes, sum.Replaced = sum.Keys+step.Keys, sum.Bytes+step.Bytes, sum.Replaced+step.Replaced
@@ -102,7 +102,7 @@ func (c *Client) copyKeys(ctx context.Context, path, from, to string, o CopyOpti
 		case step.SourceChanged:
 			return sum, meta, ErrSourceChanged
 		default:
-			return sum, meta, nil
+			return sum, meta, err
 		}
 	}
 }

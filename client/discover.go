@@ -22,11 +22,12 @@ const (
 // Discover keeps the client's list of servers in sync with the cluster's membership. It blocks
 // until ctx is done and then returns the context's cause, so run it in its own goroutine:
 //
-//	go c.Discover(ctx)
+//	go func() { log.Print("discovery has ended: ", c.Discover(ctx)) }()
 //
 // Ready servers come first in the list, in order of response time, followed by the other members.
 // Configured addresses that match no member come last. Discover updates the list soon after the
-// membership changes, and otherwise about every 30 seconds. It retries failed requests.
+// membership changes, and otherwise about every 30 seconds. It retries failed requests, but
+// returns an error that a retry cannot fix, such as [ErrForbidden].
 //
 // Any member may then get the client's token, so do not use Discover with a management token.
 //
@@ -49,6 +50,9 @@ func (c *Client) Discover(ctx context.Context) error {
 		}
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
+		}
+		if isRejected(err) || (index == 0 && isMisconfigured(err)) {
+			return err
 		}
 		if err != nil {
 			retry.Sleep(ctx, minRetryDelay)
@@ -90,7 +94,7 @@ func (c *Client) sortByLatency(ctx context.Context, sites []command.Site) []serv
 			if err != nil || !allowed {
 				continue
 			}
-			s := server{serverID: serverID{address: sv.HTTP}, base: base}
+			s := server{address: sv.HTTP, base: base}
 			wg.Go(func() {
 				took := c.readyLatency(ctx, s)
 				mu.Lock()

@@ -44,6 +44,8 @@
 //		Token:     os.Getenv("HOLDFAST_TOKEN"),
 //	})
 //
+// The client follows changes of the files in [TLS], and of [Config].TokenFile, so a rotation needs no restart.
+//
 // # Terms
 //
 // A cluster consists of nodes, also called servers. Voters run at the home site and replicate
@@ -67,8 +69,8 @@
 //   - [MinIndex] waits until the node has reached a given revision.
 //   - [AtRevision] reads the state at a past revision.
 //
-// Without any of these options, a voter returns the current state, although it may miss the writes
-// of the last 100 ms just after a leader change. A learner reads its own replica. In both cases the
+// Without any of these options, a voter returns the current state, as with [Consistent].
+// A learner reads its own replica. In both cases the
 // client ensures that the result includes everything that this Client has already written or read,
 // even after it fails over to another node.
 //

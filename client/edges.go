@@ -21,18 +21,13 @@ type EdgeFilter struct {
 	Behind uint64
 }
 
-// Edges returns the status of the selected edges. Any server can handle the request. A server that
-// is too old to support edges is reported as having none.
+// Edges returns the status of the selected edges. Any server can handle the request.
 func (c *Client) Edges(ctx context.Context, f EdgeFilter) (command.Edges, Meta, error) {
 	r := getRequest(edgesPath)
 	r.query.SetNonEmpty("site", f.Site)
 	r.query.SetNonZero("behind", f.Behind)
 	r.largeResponse = true
-	all, meta, err := call[command.Edges](ctx, c, r)
-	if hasCode(err, "unknown_path") {
-		return command.Edges{Edges: []command.Edge{}}, meta, nil
-	}
-	return all, meta, err
+	return call[command.Edges](ctx, c, r)
 }
 
 // EdgeStatus asks the edge with the given name for its own status. Any voter or learner can handle
@@ -89,10 +84,7 @@ func inspectEdge[T any](ctx context.Context, c *Client, name, part string, adjus
 	r := getRequest(edgesPath + "/" + name + "/" + part)
 	adjust(&r)
 	r.wait = edgeWait
-	if result, meta, err = call[T](ctx, c, r); hasCode(err, "method_not_allowed") || hasCode(err, "unknown_path") {
-		err = command.ErrCommandLevel.With("the server runs a version that cannot pass requests on to edges")
-	}
-	return result, meta, err
+	return call[T](ctx, c, r)
 }
 
 // RemoveEdge permanently removes the edge with the given name. It can connect again only with an

@@ -28,9 +28,6 @@ func (s *shop) RoundTrip(r *http.Request) (*http.Response, error) {
 	case path == "/v1/sites":
 		w.Header().Set("X-Holdfast-Edge", "true")
 		io.WriteString(w, `[{"Name":"home","Servers":[{"Name":"n1","HTTP":"home"}]}]`)
-	case path == edgesPath && !edge:
-		w.WriteHeader(http.StatusNotFound)
-		io.WriteString(w, `{"error":"unknown_path","message":"Invalid path"}`)
 	case path == edgesPath:
 		io.WriteString(w, `{"Edges":[{"Name":"till","State":"level"}]}`)
 	case r.Method != http.MethodGet:
@@ -104,9 +101,6 @@ func TestEdges_SendsRequestsAndParsesResponses(t *testing.T) {
 	want := []string{"till/v1/edges?behind=7&site=shop", "till/v1/edges/old", "till/v1/kv/?held=&keys=", "till/v1/kv/a?await=site%3Aa%2Cb&wait=1s"}
 	if !slices.Equal(s.requests, want) {
 		t.Errorf("sent %q", s.requests)
-	}
-	if all, _, err := s.client(t, "home").Edges(ctx, EdgeFilter{}); err != nil || len(all.Edges) > 0 {
-		t.Errorf("an old server: %v, %v", all, err)
 	}
 }
 

@@ -30,8 +30,7 @@ func effectsOf(ctx context.Context, r *request) *effectsOption {
 }
 
 // AllowEffects returns a context in which a bulk or administrative change may have only effects of the given kinds.
-// Otherwise it fails with an [*Error] that has the code "unconfirmed" and the Plan. A node that is too old for
-// [DryRun] makes the change without a check.
+// Otherwise it fails with an [*Error] that has the code "unconfirmed" and the Plan.
 func AllowEffects(ctx context.Context, kinds ...command.EffectKind) context.Context {
 	if o, _ := ctx.Value(effectsKey{}).(*effectsOption); o != nil && o.dryRun {
 		return ctx
@@ -50,35 +49,37 @@ func DryRun(ctx context.Context, change func(context.Context) error) (command.Pl
 	switch e, ok := errors.AsType[*Error](err); {
 	case ok && e.Code == codeDryRun:
 		return *e.Plan, nil
-	case ok && e.Code == "method_not_allowed":
+	case ok && (e.Code == "method_not_allowed" || e.Code == "unknown_path"):
 		return command.Plan{Unchecked: "this change has no dry run"}, nil
-	case ok && e.Code == "unknown_path":
-		return command.Plan{Unchecked: "the node at " + e.Address + " is too old for a dry run of this change"}, nil
 	}
 	return command.Plan{}, err
 }
 
-// planBatchBytes limits the keys in one request of PlanKeys, each of which counts planKeyBytes more than its length.
-// A node accepts this much even if every character is escaped.
-const planBatchBytes, planKeyBytes = 512 << 10, 16
+// maxPlanBody is the size of the largest request of PlanKeys that a node accepts.
+const maxPlanBody = 4 << 20
 
-// PlanKeys returns the effects of a change that the caller is about to write as transactions or as an import.
-func (c *Client) PlanKeys(ctx context.Context, change command.BulkChange) (plan command.Plan, err error) {
-	for rest := change.Keys; ; change.Pruned = 0 {
-		n := 0
-		for size := 0; n < len(rest) && size < planBatchBytes; n++ {
-			size += len(rest[n].Key) + planKeyBytes
-		}
-		change.Keys, rest = rest[:n], rest[n:]
-		part, err := DryRun(ctx, func(ctx context.Context) error {
-			_, _, err := callJSON[command.Plan](ctx, c, request{method: http.MethodPost, path: "/v1/keys", contentType: "application/json"}, change)
-			return err
-		})
-		plan.Merge(part)
-		if err != nil || len(rest) == 0 {
+// PlanKeys returns the effects of a change that the caller is about to write as a deploy, as transactions or as an import.
+func (c *Client) PlanKeys(ctx context.Context, change command.BulkChange) (command.Plan, error) {
+	body, err := json.Marshal(change)
+	if err != nil {
+		return command.Plan{}, err
+	}
+	if keys, groups := len(change.Keys), len(change.Renamed); len(body) > maxPlanBody && keys+groups > 1 {
+		rest := change
+		change.Keys, rest.Keys, rest.Pruned = change.Keys[:keys/2], change.Keys[keys/2:], 0
+		change.Renamed, rest.Renamed = change.Renamed[:(groups+1)/2], change.Renamed[(groups+1)/2:]
+		plan, err := c.PlanKeys(ctx, change)
+		if err != nil {
 			return plan, err
 		}
+		more, err := c.PlanKeys(ctx, rest)
+		plan.Merge(more)
+		return plan, err
 	}
+	return DryRun(ctx, func(ctx context.Context) error {
+		_, _, err := call[command.Plan](ctx, c, request{method: http.MethodPost, path: "/v1/keys", contentType: "application/json", body: body})
+		return err
+	})
 }
 
 // apply changes r as the option requires.

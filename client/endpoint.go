@@ -25,9 +25,11 @@ const (
 // A check runs aside, on a connection of its own, so that it neither occupies nor closes those of the requests. The connection
 // of the last successful check is the spare. It is known to lead to a working node, so it replaces the others when those fail.
 type endpoint struct {
-	c    *Client
-	s    server
-	pool atomic.Pointer[http.Client]
+	c *Client
+	s server
+	// Renewals of sessions have their own connections. If an upload took theirs, they would need a handshake
+	// on a link that the upload has filled.
+	pool, renewals atomic.Pointer[http.Client]
 	// search holds the result of the last call of reconnect. It is empty during a call.
 	search chan searchResult
 
@@ -51,13 +53,21 @@ func (c *Client) endpoint(s server) *endpoint {
 		e := &endpoint{c: c, s: server{serverID: s.serverID, base: s.base}, search: make(chan searchResult, 1)}
 		e.search <- searchResult{}
 		e.pings.nodes = map[string]time.Time{}
-		e.pool.Store(c.cfg.HTTP)
-		if c.cfg.HTTP == nil {
-			e.pool.Store(c.httpClient(e.s))
+		for _, pool := range []*atomic.Pointer[http.Client]{&e.pool, &e.renewals} {
+			pool.Store(c.cfg.HTTP)
+			if c.cfg.HTTP == nil {
+				pool.Store(c.httpClient(e.s))
+			}
 		}
 		known, _ = c.endpoints.LoadOrStore(s.serverID, e)
 	}
 	return known.(*endpoint)
+}
+
+// closeIdle closes the idle connections of the requests.
+func (e *endpoint) closeIdle() {
+	e.pool.Load().CloseIdleConnections()
+	e.renewals.Load().CloseIdleConnections()
 }
 
 // noteRoundTrip records the duration of a short exchange. The estimate is the shorter of the last two, so that one
@@ -123,7 +133,7 @@ func (e *endpoint) close() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.closeSpare()
-	e.pool.Load().CloseIdleConnections()
+	e.closeIdle()
 }
 
 // discard makes later requests use the spare or new connections, unless that was done within the given time.
@@ -134,9 +144,8 @@ func (e *endpoint) discard(unlessWithin time.Duration) {
 		return
 	}
 	e.discarded = time.Now()
-	old := e.pool.Load()
-	e.pool.Store(cmp.Or(e.takeSpare(), old))
-	old.CloseIdleConnections()
+	e.closeIdle()
+	e.pool.Store(cmp.Or(e.takeSpare(), e.pool.Load()))
 	e.c.shared.discard(e.s)
 }
 
@@ -146,6 +155,6 @@ func (e *endpoint) discard(unlessWithin time.Duration) {
 func (e *endpoint) discardIfSilent(waited time.Duration) {
 	last := e.responded.Load()
 	if last != nil && time.Since(*last) > heartbeat.Interval && waited >= 3*e.roundTrip() {
-		e.pool.Load().CloseIdleConnections()
+		e.closeIdle()
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -57,6 +58,9 @@ type Error struct {
 	unreached *UnreachableError
 	// notFound holds the metadata of a 404 response for a missing key, and is nil otherwise.
 	notFound *Meta
+	// committed and result hold the metadata and the response of a write that has failed with ErrAwaitTimeout.
+	committed *Meta
+	result    string
 }
 
 // Error returns e.Message.
@@ -78,13 +82,17 @@ func (e *Error) throttled() bool {
 	return e.Code == "" && (e.Status == http.StatusTooManyRequests || e.Status == http.StatusRequestTimeout)
 }
 
-// temporary reports whether a retry may succeed. An exceeded quota is not temporary, because someone
-// must act on it.
+// mistakes lists the codes that have a status of 500 or above, mostly because they do in Consul, although a retry cannot help.
+var mistakes = []string{
+	"bad_request", "no_datacenter", command.ErrInvalidSession.Code, command.ErrInvalidCommand.Code, command.ErrQuotaExceeded.Code,
+}
+
+// temporary reports whether a retry may succeed.
 //
-// The status decides, because proxies and newer nodes send errors that have no known class. Besides, a
+// Apart from mistakes, the status decides, because proxies and newer nodes send errors that have no known class. Besides, a
 // class tells whether another node can help: waiting ends idempotency_full, but not outside_subset.
 func (e *Error) temporary() bool {
-	if e.Code == command.ErrQuotaExceeded.Code {
+	if slices.Contains(mistakes, e.Code) {
 		return false
 	}
 	return e.unreached != nil || e.Status >= http.StatusInternalServerError || e.Status == http.StatusTooManyRequests || e.Status == http.StatusRequestTimeout
@@ -138,6 +146,9 @@ func notFoundMeta(err error) *Meta {
 	return nil
 }
 
+// hasFailed reports whether err is an error other than the timeout of a wait, after which a write has its results.
+func hasFailed(err error) bool { return err != nil && !errors.Is(err, command.ErrAwaitTimeout) }
+
 // hasCode reports whether err is or wraps an *Error with the given code.
 func hasCode(err error, code string) bool {
 	e, ok := errors.AsType[*Error](err)
@@ -185,6 +196,7 @@ func readError(s server, res *http.Response) error {
 		Local                bool
 		Reason               command.Reason
 		Plan                 *command.Plan
+		Result               json.RawMessage
 	}
 
 	if json.Unmarshal(b, &wire) != nil || wire.Message == "" || strings.Trim(wire.Error, codeLetters) != "" {
@@ -222,6 +234,8 @@ func readError(s server, res *http.Response) error {
 	switch {
 	case res.StatusCode == http.StatusNotFound && meta.Index > 0:
 		e.notFound = &meta
+	case e.Code == command.ErrAwaitTimeout.Code:
+		e.committed, e.result = &meta, string(wire.Result)
 	case e.Code == codeTooManyRequests:
 		seconds, _ := strconv.ParseUint(res.Header.Get("Retry-After"), 10, 16)
 		e.retryAfter = time.Duration(seconds) * time.Second

@@ -162,7 +162,7 @@ func (c *Client) tryEach(ctx context.Context, r request, try func(server) (sent 
 		case fromNode:
 			rejection = err
 		case !slices.ContainsFunc(unreached, func(t Try) bool { return t.Address == s.address }):
-			unreached = append(unreached, Try{Address: s.address, Err: err})
+			unreached = append(unreached, c.failedTry(s, err))
 		}
 	}
 
@@ -198,7 +198,7 @@ func (c *Client) preferredRefusal(earlier error, refusal *Error) error {
 	return earlier
 }
 
-// isStrangersRefusal reports whether err is the local refusal of a node that has never served a follower,
+// isStrangersRefusal reports whether err is the local refusal of a node that has never served a tracker,
 // or that serves the client only the keys that their sites share.
 func (c *Client) isStrangersRefusal(err error) bool {
 	e, ok := err.(*Error) // errors.As would also match inside an UnreachableError.

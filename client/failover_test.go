@@ -30,7 +30,7 @@ var codesByMeaning = map[string]string{
 		plan_changed invalid_archive broken_journal unknown_journal not_journaled no_moment invalid_command answer_too_large not_answered
 		data_full quota_exceeded disk_full mirrored invalid_job job_not_found remote_failed not_found compacted not_learner not_stored name_in_use not_home
 		bad_request too_large reply_too_large unknown_path unknown_site method_not_allowed no_datacenter acl_disabled changed unconfirmed
-		not_a_number out_of_bounds no_ttl key_exists key_locked lock_unconfirmed contended issuer_unavailable unknown_edge edge_unreachable edge_too_old
+		not_a_number out_of_bounds no_ttl key_exists key_locked await_timeout lock_unconfirmed contended issuer_unavailable unknown_edge edge_unreachable edge_too_old
 		schema_violation invalid_rollout rollout_not_found rollout_conflict`,
 }
 
@@ -295,7 +295,7 @@ func TestWatchAndSession_OutlastARateLimit(t *testing.T) {
 			}); !errors.Is(err, errEnough) {
 				t.Errorf("watch, limited by a %s: %v", name, err)
 			}
-			if err := limited(t, `[{"ID":"s"}]`).renewPeriodically(ctx, "s", "", 15*time.Second, func(time.Time) {}); err != nil {
+			if err := limited(t, `[{"ID":"s"}]`).renewPeriodically(ctx, "s", "", 15*time.Second, time.Now(), func(time.Time) {}); err != nil {
 				t.Errorf("session, limited by a %s: %v", name, err)
 			}
 		})

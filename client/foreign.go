@@ -5,11 +5,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"slices"
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/tlsfiles"
 )
 
 // A wrong address may lead to some other web server, which may even respond with status 200. Each
@@ -43,15 +45,50 @@ func foreignError(s server, res *http.Response, what string) error {
 	return e
 }
 
-// isMisconfigured reports whether err is an UnreachableError that a retry cannot fix, because every
-// server is not Holdfast, does not speak TLS, or has an untrusted certificate.
+// isMisconfigured reports whether err is an UnreachableError that a retry cannot fix.
 func isMisconfigured(err error) bool {
-	var unreachable *UnreachableError
-	return errors.As(err, &unreachable) && !slices.ContainsFunc(unreachable.Tries, func(t Try) bool {
-		var apiErr *Error
-		var certificate *tls.CertificateVerificationError
-		return !(errors.As(t.Err, &apiErr) && apiErr.foreign) && !errors.As(t.Err, &certificate) && !errors.Is(t.Err, http.ErrSchemeMismatch)
+	unreachable, ok := errors.AsType[*UnreachableError](err)
+	return ok && unreachable.Misconfigured()
+}
+
+// Misconfigured reports whether a retry cannot help, because every server is not Holdfast, does not
+// speak TLS, has an untrusted certificate, or requires a certificate of a client that has none.
+func (e *UnreachableError) Misconfigured() bool {
+	return !slices.ContainsFunc(e.Tries, func(t Try) bool {
+		apiErr, _ := errors.AsType[*Error](t.Err)
+		_, untrusted := errors.AsType[*tls.CertificateVerificationError](t.Err)
+		_, anonymous := errors.AsType[noCertificateError](t.Err)
+		wrongServer := (apiErr != nil && apiErr.foreign) || errors.Is(t.Err, http.ErrSchemeMismatch)
+		return !wrongServer && !untrusted && !anonymous
 	})
+}
+
+// noCertificateError is a server's demand for a client certificate, if the client has none that could be renewed.
+type noCertificateError struct{ error }
+
+func (e noCertificateError) Unwrap() error { return e.error }
+
+// failedTry returns the record of an attempt at s that no node has responded to.
+func (c *Client) failedTry(s server, err error) Try {
+	conf := c.cfg.TLS
+	mayHaveOne := c.cfg.HTTP != nil || (conf != nil && (len(conf.Certificates) > 0 || conf.GetClientCertificate != nil))
+	if !mayHaveOne && strings.Contains(alertOf(err), "certificate") {
+		err = noCertificateError{err}
+	}
+	if alertOf(err) != "" || errors.As(err, new(*tls.CertificateVerificationError)) {
+		if why := tlsfiles.Ignored(conf); why != nil {
+			err = fmt.Errorf("%w; the client uses the earlier contents of a TLS file: %v", err, why)
+		}
+	}
+	return Try{Address: s.address, Err: err}
+}
+
+// alertOf returns the text of the TLS alert with which a server has ended a connection, or "".
+func alertOf(err error) string {
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "remote error" {
+		return op.Err.Error()
+	}
+	return ""
 }
 
 // isUnexpectedJSON reports whether err is a JSON syntax or type error, as opposed to a truncated

@@ -19,7 +19,8 @@ import (
 type idleNodes struct {
 	frozen  atomic.Bool // the node "freezes" hangs
 	pings   atomic.Int64
-	reached atomic.Bool // the node "ok" has received a read
+	holder  atomic.Value // the session that holds the key
+	reached atomic.Bool  // the node "ok" has received a read
 }
 
 func (n *idleNodes) client(addresses string, onHealth func(FollowerHealth)) *Client {
@@ -63,7 +64,11 @@ func (n *idleNodes) RoundTrip(r *http.Request) (*http.Response, error) {
 		rejectPlain(http.StatusInternalServerError, command.ErrNoLeader.Code)(w, r)
 	case name == "edge":
 		rejectPlain(http.StatusMisdirectedRequest, command.ErrOutsideSubset.Code)(w, r)
+	case r.Method == http.MethodPost:
+		n.holder.Store(q.Get("session"))
+		body = "true"
 	case r.URL.Path == "/v1/session/create":
+		n.holder.Store("s")
 		body = `{"ID":"s"}`
 	case strings.HasPrefix(r.URL.Path, "/v1/session/renew/"):
 		body = `[{"ID":"s"}]`
@@ -71,7 +76,8 @@ func (n *idleNodes) RoundTrip(r *http.Request) (*http.Response, error) {
 		body = "true"
 	case q.Has("keys"), q.Has("from"):
 	case strings.HasPrefix(r.URL.Path, "/v1/kv/"):
-		body = `[{"Key":"k","Session":"s"}]`
+		holder, _ := n.holder.Load().(string)
+		body = `[{"Key":"k","Session":"` + holder + `"}]`
 	case strings.HasPrefix(r.URL.Path, "/v1/changes/"):
 		events, feed := io.Pipe()
 		go func() {
@@ -89,9 +95,9 @@ func (n *idleNodes) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-// idleFollowers holds functions that follow the key k until ctx is done. They call started when they
+// idleTrackers holds functions that follow the key k until ctx is done. They call started when they
 // have the key.
-var idleFollowers = map[string]func(ctx context.Context, c *Client, started func()){
+var idleTrackers = map[string]func(ctx context.Context, c *Client, started func()){
 	"Cache": func(ctx context.Context, c *Client, started func()) {
 		if cache, err := c.Cache(ctx, "k", CacheOptions{}); err == nil {
 			started()
@@ -114,7 +120,7 @@ var idleFollowers = map[string]func(ctx context.Context, c *Client, started func
 	},
 }
 
-func TestFollowers_StartInTimeIfAnyServerCanServe(t *testing.T) {
+func TestTrackers_StartInTimeIfAnyServerCanServe(t *testing.T) {
 	for _, tc := range []struct {
 		addresses string
 		timeout   time.Duration
@@ -129,7 +135,7 @@ func TestFollowers_StartInTimeIfAnyServerCanServe(t *testing.T) {
 		{addresses: "leaderless ok", timeout: 5 * time.Second, only: "Cache"},
 		{addresses: "hangs leaderless", timeout: 5 * time.Second, only: "Cache"},
 	} {
-		for name, follow := range idleFollowers {
+		for name, follow := range idleTrackers {
 			if tc.only != "" && tc.only != name {
 				continue
 			}
@@ -146,8 +152,8 @@ func TestFollowers_StartInTimeIfAnyServerCanServe(t *testing.T) {
 	}
 }
 
-func TestFollowers_NoticeAHangingServerAlike(t *testing.T) {
-	for name, follow := range idleFollowers {
+func TestTrackers_NoticeAHangingServerAlike(t *testing.T) {
+	for name, follow := range idleTrackers {
 		for _, addresses := range []string{"freezes ok", "freezes"} {
 			for _, after := range []time.Duration{time.Second, 5100 * time.Millisecond, 31 * time.Second} {
 				synctest.Test(t, func(t *testing.T) {
@@ -173,14 +179,14 @@ func TestFollowers_NoticeAHangingServerAlike(t *testing.T) {
 	}
 }
 
-func TestFollowers_SharePings(t *testing.T) {
+func TestTrackers_SharePings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var nodes idleNodes
 		c := nodes.client("ok", nil)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		for range 50 {
-			go idleFollowers["Watch"](ctx, c, func() {})
+			go idleTrackers["Watch"](ctx, c, func() {})
 			time.Sleep(pingInterval / 50)
 		}
 		time.Sleep(10 * pingInterval)
@@ -213,7 +219,7 @@ func TestLock_RenewsAtAnyAddressThatResponds(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			time.AfterFunc(9*time.Second, func() { nodes.frozen.Store(true) })
-			if err := c.renewPeriodically(ctx, "s", "k", 15*time.Second, func(time.Time) {}); err != nil {
+			if err := c.renewPeriodically(ctx, "s", "k", 15*time.Second, time.Now(), func(time.Time) {}); err != nil {
 				t.Errorf("%s: %v", addresses, err)
 			}
 		})

@@ -68,8 +68,8 @@ type ImportResult struct {
 	Index uint64
 	// Retries is the number of failed attempts that were retried.
 	Retries int
-	// Awaited is the outcome of ImportOptions.WaitFor. Its Await field is AwaitDone only if
-	// all records reached the requested sites and journals.
+	// Awaited is the outcome of ImportOptions.WaitFor. Unless all records have reached the requested
+	// sites and journals, Import returns [ErrAwaitTimeout].
 	command.Awaited
 	// ImportNotes does not cover requests whose response was interrupted.
 	command.ImportNotes
@@ -144,7 +144,9 @@ func (c *Client) Import(ctx context.Context, pairs iter.Seq2[Pair, error], o Imp
 			}
 		}
 	}
-	err = m.send(ctx, &b)
+	if err = m.send(ctx, &b); err == nil && len(waits.query) > 0 && m.done.Records > 0 {
+		err = m.done.Awaited.Err(m.done.Index)
+	}
 	return m.done, err
 }
 
@@ -204,7 +206,9 @@ type importer struct {
 	path  string
 	o     ImportOptions
 	waits writeOptions
-	done  ImportResult
+	// delivered is set once a request has had a key that an awaited site holds.
+	delivered bool
+	done      ImportResult
 	// since is the first revision that the current batch may have written, or zero if that is unknown.
 	since uint64
 }
@@ -338,10 +342,7 @@ func (m *importer) awaitSuperseded(ctx context.Context, records []mark) error {
 		if !r.superseded {
 			continue
 		}
-		err := m.c.AwaitRequiredJournals(ctx, m.storedKey(r.key))
-		if e, ok := errors.AsType[*Error](err); ok && e.Status == http.StatusNotFound { // the node is too old for requirements
-			return nil
-		} else if err != nil {
+		if err := m.c.AwaitRequiredJournals(ctx, m.storedKey(r.key)); err != nil {
 			return err
 		}
 	}
@@ -379,6 +380,8 @@ func (m *importer) try(ctx context.Context, b *batch, acked *int, acknowledge fu
 				acknowledge(positions[n], index)
 			}
 		})
+		m.delivered = m.delivered || (m.done.Await != "" && !m.done.Undelivered)
+		m.done.Undelivered = m.done.Undelivered && !m.delivered
 		return true, dog.cause(err)
 	})
 }

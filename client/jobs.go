@@ -16,27 +16,13 @@ const (
 	// jobCheckTimeout is the extra time that a node may need to test its connections to a job's
 	// remote stores.
 	jobCheckTimeout = 30 * time.Second
+	// jobCompareTimeout is the extra time in which a node may compare the stores to find a job's effects.
+	jobCompareTimeout = time.Hour
 	// followInterval is the polling interval of FollowJob. followTimeout is how long FollowJob
 	// keeps polling while its requests fail.
 	followInterval = 100 * time.Millisecond
 	followTimeout  = time.Minute
 )
-
-// Copies returns the jobs that copy keys to or from a prefix. It needs only the right to read the prefix.
-func (c *Client) Copies(ctx context.Context, prefix string) (command.CopyHistory, error) {
-	path, err := keyPath("/v1/copies/", "prefix", prefix)
-	if err != nil {
-		return command.CopyHistory{}, err
-	}
-	history, _, err := call[command.CopyHistory](ctx, c, getRequest(path))
-	return history, err
-}
-
-// RememberSend adds a send to the results of [Client.JobsWithEnded], if the node has protocol version 8. It starts no job.
-func (c *Client) RememberSend(ctx context.Context, spec command.JobSpec) error {
-	_, err := c.controlJob(ctx, http.MethodPost, "/v1/ended-jobs", spec)
-	return err
-}
 
 // StartJob starts a background job that sends, mirrors or compares keys between stores, and returns
 // the job without waiting for it to finish. Use [Client.FollowJob] to wait.
@@ -49,24 +35,16 @@ func (c *Client) StartJob(ctx context.Context, spec command.JobSpec) (command.Jo
 	if spec.Keys != nil && len(spec.Keys) == 0 {
 		return command.Job{}, command.ErrInvalidJob.With("its list of keys is empty")
 	}
-	return c.controlJob(ctx, http.MethodPost, jobsPath, spec)
+	r := request{method: http.MethodPost, path: jobsPath, write: true, wait: jobCheckTimeout}
+	if spec.Kind == command.JobSend || spec.Replace {
+		r.wait = jobCompareTimeout
+	}
+	return withoutMeta(callJSON[command.Job](ctx, c, r, spec))
 }
 
 // Jobs returns all jobs, oldest first.
 func (c *Client) Jobs(ctx context.Context) ([]command.Job, error) {
 	return withoutMeta(call[[]command.Job](ctx, c, getRequest(jobsPath)))
-}
-
-// JobsWithEnded is like [Client.Jobs], but appends the last removed mirrors, moves and sends with exceptions, and the
-// mirrors that the cluster has released as their target. Their state is done. Only nodes with protocol version 8 remember any.
-func (c *Client) JobsWithEnded(ctx context.Context) ([]command.Job, error) {
-	r := getRequest(jobsPath)
-	r.query.Set("in", "history")
-	jobs, _, err := call[[]command.Job](ctx, c, r)
-	if e, ok := errors.AsType[*Error](err); ok && e.Status == http.StatusBadRequest {
-		return c.Jobs(ctx)
-	}
-	return jobs, err
 }
 
 // Job returns the job with the given ID, or [ErrJobNotFound].
@@ -96,19 +74,11 @@ func (c *Client) RenewJob(ctx context.Context, id string, renewed ...command.Job
 // SwitchJob requests the cutover of a mirror. As soon as a comparison finds the source and the
 // target equal, the job finishes and the target becomes writable. Use [Client.FollowJob] to wait
 // for that.
+//
+// If a key would lose its session, lease or TTL, or a lock is in use, the job fails and the target stays read-only, unless
+// ctx accepts that with [AllowEffects]. Locks then stay paused as after [Client.ReleaseMirror].
 func (c *Client) SwitchJob(ctx context.Context, id string) (command.Job, error) {
 	return c.controlJob(ctx, http.MethodPut, jobsPath+"/"+id+"/switch", nil)
-}
-
-// SwitchJobStrictly is like [Client.SwitchJob], but the job fails and the target stays read-only if a key
-// would lose its session, lease or TTL, or if a lock is reserved or has waiters. With force, the switchover proceeds,
-// and pauses locks as [Client.ReleaseMirrorStrictly] does.
-func (c *Client) SwitchJobStrictly(ctx context.Context, id string, force bool) (command.Job, error) {
-	r := request{method: http.MethodPut, path: jobsPath + "/" + id + "/switch", query: param("strict", "true"), write: true, wait: jobCheckTimeout}
-	if force {
-		r.query = param("force", "true").and(r.query)
-	}
-	return withoutMeta(callJSON[command.Job](ctx, c, r, nil))
 }
 
 func (c *Client) controlJob(ctx context.Context, method, path string, body any) (command.Job, error) {
@@ -116,8 +86,8 @@ func (c *Client) controlJob(ctx context.Context, method, path string, body any) 
 }
 
 // EndJob stops and deletes a job. The target of a mirror keeps its current data and becomes
-// writable. If force is true, the target is not contacted and stays read-only; see
-// [Client.ReleaseMirror].
+// writable, as after [Client.ReleaseMirror]. If force is true, the target is not contacted and
+// stays read-only.
 func (c *Client) EndJob(ctx context.Context, id string, force bool) error {
 	r := request{method: http.MethodDelete, path: jobsPath + "/" + id, write: true, wait: jobCheckTimeout}
 	if force {
@@ -125,11 +95,6 @@ func (c *Client) EndJob(ctx context.Context, id string, force bool) error {
 	}
 	_, err := c.doMeta(ctx, r, new(bool))
 	return err
-}
-
-// EndJobStrictly is like [Client.EndJob] without force, and pauses locks as [Client.ReleaseMirrorStrictly] does.
-func (c *Client) EndJobStrictly(ctx context.Context, id string) error {
-	return c.deleteStrictly(ctx, jobsPath+"/"+id)
 }
 
 // JobResults returns one page of a job's per-key results. The last argument selects the page: pass
@@ -157,13 +122,14 @@ type Follow struct {
 // is not an error, so check the job's State. FollowJob tolerates leader changes and the job's move
 // to another node. If ctx is done, it returns the context's cause and the job keeps running.
 //
-// It returns [ErrJobNotFound] and [ErrForbidden] immediately, and other errors
-// after requests have failed for a minute.
+// It returns an error that a retry cannot fix, such as [ErrJobNotFound] or [ErrForbidden], immediately,
+// and other errors after requests have failed for a minute.
 func (c *Client) FollowJob(ctx context.Context, id string, f Follow) (command.Job, error) {
 	var page command.JobResults
 	for answered := time.Now(); ; {
 		job, err := c.Job(ctx, id)
-		if errors.Is(err, command.ErrJobNotFound) || errors.Is(err, command.ErrForbidden) || (err != nil && time.Since(answered) > followTimeout) {
+		permanent := errors.Is(err, command.ErrJobNotFound) || errors.Is(err, command.ErrForbidden) || isRejected(err) || isMisconfigured(err)
+		if permanent || (err != nil && time.Since(answered) > followTimeout) {
 			return job, err
 		}
 		if err == nil {
@@ -211,19 +177,9 @@ func (c *Client) Mirrors(ctx context.Context) ([]command.MirrorStatus, error) {
 }
 
 // ReleaseMirror makes the keys of a mirror in this cluster writable, with their current values. It
-// does not contact the source. The job that feeds the mirror then fails.
+// does not contact the source. The job that feeds the mirror then fails. If the source may have granted
+// locks on the keys, those locks stay paused until [Client.SetLockPause] ends the pause.
 func (c *Client) ReleaseMirror(ctx context.Context, id string) error {
 	_, err := c.delete(ctx, "/v1/mirrors/"+id)
-	return err
-}
-
-// ReleaseMirrorStrictly is like [Client.ReleaseMirror], but if the source may have granted locks on the keys,
-// those locks stay paused until [Client.SetLockPause] ends the pause.
-func (c *Client) ReleaseMirrorStrictly(ctx context.Context, id string) error {
-	return c.deleteStrictly(ctx, "/v1/mirrors/"+id)
-}
-
-func (c *Client) deleteStrictly(ctx context.Context, path string) error {
-	_, err := c.doMeta(ctx, request{method: http.MethodDelete, path: path, query: param("strict", "true"), write: true, wait: jobCheckTimeout}, new(bool))
 	return err
 }

@@ -20,8 +20,8 @@ import (
 // stored outside the cluster. need is the number of journals required, and zero means all of them.
 // If d is zero, the server waits for 5 seconds.
 //
-// A timeout is not an error, because the write is committed regardless. It sets Meta.AwaitTimeout,
-// and Meta.Journaled lists the journals that have the write.
+// After a timeout the write is committed, and the call returns its usual results with [ErrAwaitTimeout].
+// Meta.Journaled then lists the journals that have the write.
 func Journaled(need int, d time.Duration, names ...string) WriteOption {
 	return func(o *writeOptions) {
 		list := strings.Join(names, ",")
@@ -59,26 +59,10 @@ func (c *Client) Backup(ctx context.Context) (command.Backup, error) {
 // SetBackup enables or reconfigures the continuous backup. If s is nil, it disables the backup and
 // leaves the existing files in place.
 func (c *Client) SetBackup(ctx context.Context, s *command.BackupSettings) error {
-	return c.setBackup(ctx, s, false)
-}
-
-// SetBackupStrictly is like [Client.SetBackup], but fails with the error code "unconfirmed" if the location is
-// inside a data directory, or if a backup that was encrypted is turned on again without recipients.
-func (c *Client) SetBackupStrictly(ctx context.Context, s *command.BackupSettings) error {
-	return c.setBackup(ctx, s, true)
-}
-
-func (c *Client) setBackup(ctx context.Context, s *command.BackupSettings, strict bool) error {
 	r := withModifyIndex(ctx, request{method: http.MethodDelete, path: "/v1/backup", write: true})
-	if strict {
-		r.query.Set("strict", "true")
-	}
 	if s != nil {
 		r.method = http.MethodPut
-		sent := *s
-		// The cluster sets this field, and older versions reject it.
-		sent.Updated = time.Time{}
-		r.body, _ = json.Marshal(sent)
+		r.body, _ = json.Marshal(s)
 	}
 	_, err := c.doMeta(ctx, r, new(bool))
 	return err
@@ -195,7 +179,7 @@ func (c *Client) JournalBase(ctx context.Context, want command.BaseRequest, begi
 	if want.After.Revision > 0 {
 		r.query.Set("after", journalPosition(want.After))
 	}
-	err := c.doLong(ctx, r, func(s server, res *http.Response) error {
+	return c.doLong(ctx, r, func(s server, res *http.Response) error {
 		var base command.Base
 		if err := json.Unmarshal([]byte(res.Header.Get("X-Holdfast-Base")), &base); err != nil {
 			return foreignError(s, res, "no valid X-Holdfast-Base header")
@@ -203,9 +187,4 @@ func (c *Client) JournalBase(ctx context.Context, want command.BaseRequest, begi
 		_, err := io.Copy(begin(base), res.Body)
 		return err
 	})
-	if e, ok := errors.AsType[*Error](err); ok && e.Status == http.StatusBadRequest && want.After.Revision > 0 {
-		want.After = command.PointInTime{} // earlier versions reject the parameter
-		return c.JournalBase(ctx, want, begin)
-	}
-	return err
 }

@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -74,31 +73,12 @@ func (c *Client) Keys(ctx context.Context, prefix, separator string, opts ...Rea
 func (c *Client) Count(ctx context.Context, prefix string, opts ...ReadOption) (uint64, Meta, error) {
 	o := read(opts)
 	o.query.Set("count", "")
-	o.query.Set("keys", "") // Older servers ignore count and list the keys.
-	var n keyCount
-	meta, err := c.readKV(ctx, prefix, o, &n)
-	if errors.Is(err, command.ErrKeyNotFound) {
-		err = nil
+	var size struct{ Keys *uint64 } // a pointer, because a response with only zero values would seem not to be from Holdfast
+	meta, err := c.readKV(ctx, prefix, o, &size)
+	if size.Keys == nil || err != nil {
+		return 0, meta, err
 	}
-	return uint64(n), meta, err
-}
-
-// keyCount decodes the response to Count, which is an object with a count or, from older servers, a
-// list of keys.
-type keyCount uint64
-
-func (n *keyCount) UnmarshalJSON(b []byte) error {
-	var keys []string
-	if json.Unmarshal(b, &keys) == nil {
-		*n = keyCount(len(keys))
-		return nil
-	}
-	var size struct{ Keys *uint64 }
-	if err := json.Unmarshal(b, &size); err != nil || size.Keys == nil {
-		return errors.New("no key count")
-	}
-	*n = keyCount(*size.Keys)
-	return nil
+	return *size.Keys, meta, nil
 }
 
 func (c *Client) readKV(ctx context.Context, key string, o readOptions, v any) (Meta, error) {
@@ -153,7 +133,7 @@ func (c *Client) writeKV(ctx context.Context, r request, key string) (bool, Meta
 	}
 	var ok bool
 	a, err := c.do(ctx, r, &ok)
-	if ok && !a.hasTTL && r.query.Has("ttl") {
+	if err == nil && ok && !a.hasTTL && r.query.Has("ttl") {
 		err = fmt.Errorf("%s has written the key without its TTL, because its version does not support TTLs", a.meta.Address)
 	}
 	return ok, a.meta, err

@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -66,9 +67,9 @@ func (r *routes) writer(route string, requests int) *client.Client {
 	return c
 }
 
-// expectWrite fails the test unless a write that cannot be repeated succeeds.
+// expectWrite fails the test unless a write that cannot be repeated is known to be committed.
 func (r *routes) expectWrite(c *client.Client, what string, opts ...client.WriteOption) {
-	if _, _, err := c.Put(r.ctx, "app/written", nil, opts...); err != nil {
+	if _, _, err := c.Put(r.ctx, "app/written", nil, opts...); err != nil && !errors.Is(err, client.ErrAwaitTimeout) {
 		r.Errorf("%s: %v", what, err)
 	}
 }
@@ -121,6 +122,28 @@ func TestClient_LeavesAStalledConnectionOnlyIfThatIsSafe(t *testing.T) {
 	}
 }
 
+// On a link that an upload has filled, a handshake can take longer than the TTL.
+func TestLock_NeedsNoNewConnectionWhileTheApplicationUsesTheOthers(t *testing.T) {
+	atVotersAndEdges(t, "balancer", func(r *routes) {
+		c := r.connect("balancer", nil)
+		lock, err := c.Lock(r.ctx, "app/lock", client.LockOptions{})
+		r.Must(err)
+		for range 2 { // the second time after the client has replaced its connections
+			retry.Sleep(r.ctx, time.Second)
+			_, meta, err := c.Get(r.ctx, "app/k")
+			r.Must(err)
+			r.refuses.Store(true)
+			_, _, err = c.Get(r.ctx, "app/k", client.Block(meta.Index, time.Minute))
+			r.Must(err)
+			r.refuses.Store(false)
+			r.degrade(simnet.Grey{OldConnsDead: true})
+			retry.Sleep(r.ctx, 20*time.Second)
+			r.Net.SetGrey(nil)
+		}
+		r.Must(lock.Unlock(r.ctx))
+	})
+}
+
 func TestLock_OutlastsALongQueueWithFewNewConnections(t *testing.T) {
 	for _, route := range []string{"list", "balancer"} {
 		for _, requests := range []int{0, 50} {
@@ -150,7 +173,7 @@ func TestClient_LeavesAFrozenNodeOverASlowLink(t *testing.T) {
 		r.pool[0].Hang()
 		defer r.pool[0].Process.Resume()
 		r.Voters[1].Put("app/k", "new")
-		r.Within(15*time.Second, "the followers resume", func() bool { return len(lacking("new")) == 0 })
+		r.Within(15*time.Second, "the trackers resume", func() bool { return len(lacking("new")) == 0 })
 		retry.Sleep(r.ctx, time.Minute)
 		r.Must(lock.Unlock(r.ctx))
 	})
@@ -197,7 +220,7 @@ func TestClient_TransfersALargeValueOnce(t *testing.T) {
 	}
 }
 
-func TestFollowers_HoldNoIdleConnectionsToOtherServers(t *testing.T) {
+func TestTrackers_HoldNoIdleConnectionsToOtherServers(t *testing.T) {
 	for _, route := range []string{"list", "name"} {
 		atVotersAndEdges(t, route, func(r *routes) {
 			r.follow(route, nil)
@@ -206,7 +229,7 @@ func TestFollowers_HoldNoIdleConnectionsToOtherServers(t *testing.T) {
 			retry.Sleep(r.ctx, 20*time.Second)
 			// A lock needs one connection to watch its key, and one for renewals.
 			if open := r.open.Load(); open != 5 {
-				r.Errorf("three followers and a lock hold %d connections", open)
+				r.Errorf("three trackers and a lock hold %d connections", open)
 			}
 			r.Must(lock.Unlock(r.ctx))
 		})

@@ -55,7 +55,6 @@ type Lock struct {
 
 	index      uint64 // the key's LockIndex, or 0 until it has been read
 	modified   uint64 // the key's ModifyRevision when it was last read, or 0
-	queued     bool   // the session uses the lock's queue
 	unsure     bool   // a request for the lock has failed, and may still take effect
 	c          *Client
 	ctx        context.Context
@@ -80,7 +79,7 @@ func isTemporary(err error) bool {
 	case errors.As(err, &unreachable), errors.Is(err, context.DeadlineExceeded), errors.Is(err, command.ErrOutcomeUnknown):
 		return true
 	case errors.As(err, &apiErr):
-		return apiErr.temporary() && !errors.Is(err, command.ErrInvalidSession) // It has status 500, as in Consul.
+		return apiErr.temporary()
 	}
 	return false
 }
@@ -95,10 +94,10 @@ func isTemporary(err error) bool {
 // canceling it later does not release the lock. The caller must call [Lock.Unlock]. A client that
 // loses its session after waiting for at least the TTL, for example because it was paused, creates
 // another and joins the end of the queue. Lock fails if the session is destroyed before that, or if it
-// cannot create one. If ctx ends while the session is being created, Lock waits up to a second for the
-// response, so that it can destroy the session.
+// cannot create one. If ctx ends while the session is being created, Lock takes up to a second more, in order
+// to destroy the session. A free lock takes one request to acquire, and one to release.
 //
-// Like other followers, Lock stays with the cluster that it first reached, and skips the addresses of any other.
+// Like a watch, Lock stays with the cluster that it first reached, and skips the addresses of any other.
 //
 // The holder must be able to read the key. Lock returns [ErrOutsideSubset] if none of the
 // servers holds it. A lock counts as lost as soon as reads of its key are rejected permanently, or
@@ -106,22 +105,28 @@ func isTemporary(err error) bool {
 // Config.OnHealth reports such failures, and those of renewals, while the lock is still held. It also
 // reports why the cluster rejects a waiting client, for example because locks are paused or the store is full.
 func (c *Client) Lock(ctx context.Context, key string, o LockOptions) (*Lock, error) {
+	return c.lock(ctx, key, o, false)
+}
+
+// lock implements Lock. If persists is set, it also waits for the end of an outage that prevents its first session.
+func (c *Client) lock(ctx context.Context, key string, o LockOptions, persists bool) (*Lock, error) {
 	o.TTL = cmp.Or(o.TTL, 15*time.Second)
+	f := c.newTracker(key, "")
+	defer f.close()
 	var outage error // why the previous attempt could not create a session
-	for queued, waited := true, false; ; {
+	for {
 		began := time.Now()
-		l, err := c.lockWithNewSession(ctx, key, o, queued)
+		l, err := c.lockWithNewSession(ctx, f, key, o)
 		lostSession := errors.Is(err, ErrLockLost) || errors.Is(err, command.ErrInvalidSession)
 		previous := outage
 		outage = nil
 		switch {
 		case previous != nil && ctx.Err() != nil && errors.Is(err, context.Cause(ctx)) && time.Since(began) < o.TTL:
 			return nil, fmt.Errorf("%w; the previous attempt failed: %w", err, previous)
-		case errors.Is(err, errQueueWithdrawn):
-			queued = false
 		case lostSession && !o.Try && time.Since(began) >= o.TTL: // The session may have expired.
-			waited = true
-		case waited && isTemporary(err) && retry.Sleep(ctx, minRetryDelay): // The outage that ended the session continues.
+			persists = true
+		case persists && isTemporary(err) && retry.Sleep(ctx, minRetryDelay):
+			f.failed(err)
 			outage = err
 		case errors.Is(err, command.ErrOutsideSubset):
 			return nil, fmt.Errorf("cannot lock a key that cannot be monitored: %w", err)
@@ -131,24 +136,29 @@ func (c *Client) Lock(ctx context.Context, key string, o LockOptions) (*Lock, er
 	}
 }
 
-// lockWithNewSession creates a session and acquires the lock with it. If queued is set, it uses the
-// lock's queue unless the server has none. A session serves only one acquisition, so that a delayed
-// request to lock or unlock cannot affect a later one.
-func (c *Client) lockWithNewSession(ctx context.Context, key string, o LockOptions, queued bool) (*Lock, error) {
-	id, err := c.createLockSession(ctx, key, o)
-	if err != nil {
-		return nil, fmt.Errorf("create a session: %w", err)
-	}
-	l := &Lock{Key: key, Session: id, c: c, queued: queued}
+// lockWithNewSession creates a session and acquires the lock with it. A session serves only one
+// acquisition, so that a delayed request to lock or unlock cannot affect a later one.
+func (c *Client) lockWithNewSession(ctx context.Context, f *tracker, key string, o LockOptions) (*Lock, error) {
+	l := &Lock{Key: key, c: c}
 	l.ctx, l.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
+	began, err := l.begin(ctx, f, o)
+	if err != nil {
+		return nil, err
+	}
+	if f.failures > 0 {
+		f.succeeded(Meta{})
+	}
 	var renewed atomic.Pointer[time.Time]
-	renewed.Store(new(time.Now()))
+	renewed.Store(&began)
 	l.background.Go(func() {
-		if err := c.renewPeriodically(l.ctx, id, key, o.TTL, func(at time.Time) { renewed.Store(&at) }); err != nil {
+		if err := c.renewPeriodically(l.ctx, l.Session, key, o.TTL, began, func(at time.Time) { renewed.Store(&at) }); err != nil {
 			l.cancel(fmt.Errorf("%w: %w", ErrLockLost, err))
 		}
 	})
-	if err = l.acquire(ctx, o); err == nil && time.Since(*renewed.Load()) >= o.TTL {
+	if l.Fence == 0 {
+		err = l.acquire(ctx, o)
+	}
+	if err == nil && time.Since(*renewed.Load()) >= o.TTL {
 		err = ErrLockLost // The response is outdated, for example because this process was suspended.
 	}
 	if err != nil {
@@ -160,37 +170,6 @@ func (c *Client) lockWithNewSession(ctx context.Context, key string, o LockOptio
 	}
 	l.background.Go(func() { l.watch(o.TTL) })
 	return l, nil
-}
-
-// sessionGrace is how long the creation of a lock's session may outlast the caller's context.
-const sessionGrace = time.Second
-
-// createLockSession creates the session of a lock. If ctx ends in the meantime, it waits a little
-// longer for the response, because the session cannot be destroyed without its ID.
-func (c *Client) createLockSession(ctx context.Context, key string, o LockOptions) (id string, err error) {
-	if ctx.Err() != nil {
-		return "", context.Cause(ctx)
-	}
-	extended, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	defer cancel()
-	defer context.AfterFunc(ctx, func() {
-		if errors.Is(ctx.Err(), context.Canceled) && retry.Sleep(extended, sessionGrace) {
-			cancel()
-		}
-	})()
-	bounded := extended
-	if deadline, ok := ctx.Deadline(); ok { // It must remain a deadline, so that failover skips a server that hangs.
-		var stop context.CancelFunc
-		bounded, stop = context.WithDeadline(extended, deadline.Add(sessionGrace))
-		defer stop()
-	}
-	s := Session{Name: o.Name, TTL: o.TTL.String(), LockDelay: (*Duration)(o.LockDelay), Behavior: command.BehaviorRelease}
-	// The request has no idempotency key, because a busy lock would fill the cluster's store of results.
-	// It fails over like a read. A repeat may leave an extra session, which holds nothing and expires.
-	if id, _, err = c.createSession(bounded, request{method: http.MethodPut, follows: true, lockKey: key}, s); err != nil && ctx.Err() != nil {
-		err = context.Cause(ctx)
-	}
-	return id, err
 }
 
 // forSession is a ReadOption that identifies the waiting session to the node, which reports it in
@@ -207,7 +186,7 @@ func (l *Lock) watch(ttl time.Duration) {
 	if !retry.Sleep(l.ctx, monitorDelay) {
 		return
 	}
-	f := l.c.newFollower(l.Key, "")
+	f := l.c.newTracker(l.Key, "")
 	defer f.close()
 	var index uint64
 	for {
@@ -244,7 +223,7 @@ func (l *Lock) awaitChange(index uint64) (command.Record, Meta, error) {
 		case <-ctx.Done():
 		}
 	}()
-	return l.c.Get(ctx, l.Key, Consistent(), Block(index, 30*time.Second), l.forSession, asFollower)
+	return l.c.Get(ctx, l.Key, Consistent(), Block(index, 30*time.Second), l.forSession, asTracker)
 }
 
 // settlesLock reports whether a read that ended with err needs no retry, because it succeeded or
@@ -257,13 +236,13 @@ func settlesLock(err error) bool {
 
 // reread retries a failed read of the key, and returns the last result. It gives up when the leader has
 // not confirmed the lock for ttl, and returns ErrLockLost if the leader denies it.
-func (l *Lock) reread(f *follower, ttl time.Duration) (command.Record, Meta, error) {
+func (l *Lock) reread(f *tracker, ttl time.Duration) (command.Record, Meta, error) {
 	asked, confirmed := time.Now(), false
 	for deadline := asked.Add(ttl); retry.Sleep(l.ctx, minRetryDelay); {
 		// Limit each attempt, so that a server that hangs leaves time to try the next one.
 		limit := ttl/3 + 2*l.c.roundTrip()
 		bounded, cancel := context.WithTimeout(l.ctx, min(limit, max(ttl/3, time.Until(deadline))))
-		rec, meta, err := l.c.Get(bounded, l.Key, Consistent(), asFollower)
+		rec, meta, err := l.c.Get(bounded, l.Key, Consistent(), asTracker)
 		cancel()
 		if settlesLock(err) || time.Now().After(deadline) || l.ctx.Err() != nil {
 			return rec, meta, err
@@ -314,13 +293,11 @@ func (l *Lock) unlock(ctx context.Context) error {
 		_, _ = l.c.DestroySession(ctx, l.Session) // If this fails, the session expires after its TTL.
 		return lost
 	}
-	if l.queued {
-		// After an error, the steps below finish the job, whether or not the request took effect.
-		if held, err := l.leaveQueue(ctx); err == nil && held {
-			return nil
-		} else if err == nil {
-			return ErrLockLost
-		}
+	// After an error, the steps below finish the job, whether or not the request took effect.
+	if held, err := l.leaveQueue(ctx); err == nil && held {
+		return nil
+	} else if err == nil {
+		return ErrLockLost
 	}
 	// Release the key first, because destroying a session that holds a key starts the lock delay.
 	err := l.releaseUnqueued(ctx)
@@ -340,10 +317,8 @@ func (l *Lock) abandon() error {
 	l.stop()
 	ctx, cancel := context.WithTimeout(context.Background(), l.c.timeout)
 	defer cancel()
-	if l.queued {
-		if _, err := l.leaveQueue(ctx); err == nil {
-			return nil
-		}
+	if _, err := l.leaveQueue(ctx); err == nil {
+		return nil
 	}
 	_, err := l.c.DestroySession(ctx, l.Session)
 	return err
@@ -358,11 +333,12 @@ func (l *Lock) abandon() error {
 // returned nil, or returned [context.Canceled] after leadership was lost.
 //
 // Campaign blocks until ctx is done, lead returns another error, or acquiring the lock fails
-// permanently. It returns the context's cause or that error, and never nil.
+// permanently, for example because the TTL is below the cluster's minimum. It returns the context's
+// cause or that error, and never nil. It retries other failures, which Config.OnHealth reports.
 func (c *Client) Campaign(ctx context.Context, key, name string, o LockOptions, lead func(context.Context) error) error {
 	o.Value, o.Name, o.Try = []byte(name), name, false
 	for {
-		l, err := c.Lock(ctx, key, o)
+		l, err := c.lock(ctx, key, o, true)
 		switch {
 		case ctx.Err() != nil:
 			if err == nil {
@@ -371,7 +347,7 @@ func (c *Client) Campaign(ctx context.Context, key, name string, o LockOptions, 
 				_ = c.leadTerm(ctx, l, func(context.Context) error { return nil })
 			}
 			return context.Cause(ctx)
-		case err != nil && !isTemporary(err) && !errors.Is(err, ErrLockLost):
+		case err != nil && !errors.Is(err, ErrLockLost):
 			return err
 		case err != nil:
 			if !retry.Sleep(ctx, minRetryDelay) {

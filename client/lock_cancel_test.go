@@ -25,6 +25,8 @@ func TestLock_DestroysASessionThatIsCreatedAfterItsContextHasEnded(t *testing.T)
 					case r.Method == http.MethodDelete && r.URL.Query().Get("session") == "s":
 						destroyed = true
 						io.WriteString(w, "false")
+					case r.Method == http.MethodPost:
+						refuseLikeAnOlderNode(w)
 					case r.URL.Path == "/v1/kv/k": // the check of the node's cluster
 						io.WriteString(w, "[]")
 					case r.URL.Path != "/v1/session/create" && r.URL.Path != "/healthz":

@@ -19,7 +19,10 @@ func scriptedLocks(t *testing.T, respond func(session string) string) *Client {
 	c, err := New(Config{Addresses: []string{"a"}, HTTP: &http.Client{Transport: stream(func(r *http.Request) (*http.Response, error) {
 		w, body := httptest.NewRecorder(), ""
 		w.Header().Set("X-Consul-Index", "1")
-		if r.URL.Path == "/v1/session/create" {
+		if r.Method == http.MethodPost {
+			refuseLikeAnOlderNode(w)
+			return w.Result(), nil
+		} else if r.URL.Path == "/v1/session/create" {
 			sessions++
 			body = fmt.Sprintf(`{"ID":"s%d"}`, sessions)
 		} else if r.Method == http.MethodPut && strings.HasPrefix(r.URL.Path, "/v1/lock/") {

@@ -19,12 +19,13 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// unreadableLock plays nodes at which the session s holds the key k, and can always be renewed.
+// unreadableLock plays nodes at which a session holds the key k, and can always be renewed.
 // While status is not zero, the node till fails all reads with it.
 type unreadableLock struct {
-	code           string
-	status, writes atomic.Int32
-	firstError     string // the operation at which the leader fails a transaction; it is unreachable if empty
+	session    string
+	code       string
+	status     atomic.Int32
+	firstError string // the operation at which the leader fails a transaction; it is unreachable if empty
 }
 
 func (u *unreadableLock) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -34,13 +35,11 @@ func (u *unreadableLock) RoundTrip(r *http.Request) (*http.Response, error) {
 	w := httptest.NewRecorder()
 	w.Header().Set("X-Consul-Index", "1")
 	switch status := int(u.status.Load()); {
-	case r.URL.Path == "/v1/session/create":
-		io.WriteString(w, `{"ID":"s"}`)
+	case r.Method == http.MethodPost:
+		u.session = r.URL.Query().Get("session")
+		io.WriteString(w, "true")
 	case strings.HasPrefix(r.URL.Path, "/v1/session/renew/"):
 		io.WriteString(w, `[{"ID":"s"}]`)
-	case r.URL.Path == "/v1/lock/k": // these nodes have no lock queues
-		w.WriteHeader(http.StatusNotFound)
-		io.WriteString(w, `{"error":"unknown_path","message":"Invalid path"}`)
 	case r.URL.Path == "/v1/txn":
 		var ops []wireOp
 		if err := json.NewDecoder(r.Body).Decode(&ops); err != nil {
@@ -53,15 +52,12 @@ func (u *unreadableLock) RoundTrip(r *http.Request) (*http.Response, error) {
 		w.WriteHeader(http.StatusConflict)
 		fmt.Fprintf(w, `{"Errors":[{"OpIndex":%d,"What":"failed"}]}`, failed)
 	case r.Method != http.MethodGet:
-		if r.URL.Path == "/v1/kv/k" {
-			u.writes.Add(1)
-		}
 		io.WriteString(w, "true")
 	case status != 0 && r.URL.Host == "till":
 		w.WriteHeader(status)
 		fmt.Fprintf(w, `{"error":%q,"message":"cannot read"}`, u.code)
 	default:
-		io.WriteString(w, `[{"Key":"k","Session":"s","LockIndex":1,"ModifyIndex":1}]`)
+		fmt.Fprintf(w, `[{"Key":"k","Session":%q,"LockIndex":1,"ModifyIndex":1}]`, u.session)
 	}
 	return w.Result(), nil
 }
@@ -133,13 +129,5 @@ func TestLock_AsksTheLeaderWhileItsNodeIsBehind(t *testing.T) {
 				t.Errorf("%s: the lock's context has the cause %v", tc.name, cause)
 			}
 		})
-	}
-}
-
-func TestLock_DoesNotWriteKeyOutsideSubset(t *testing.T) {
-	u := &unreadableLock{code: command.ErrOutsideSubset.Code}
-	u.status.Store(http.StatusMisdirectedRequest)
-	if _, err := u.lock(t, "till"); !errors.Is(err, command.ErrOutsideSubset) || u.writes.Load() > 0 {
-		t.Errorf("got %v after %d writes", err, u.writes.Load())
 	}
 }

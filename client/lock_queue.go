@@ -14,25 +14,12 @@ import (
 // between requests.
 const queueWait = 10 * time.Second
 
-// tryFirstAfter is the number of acquisitions after which a client first asks for a lock without waiting.
-// Such a request can share a connection, but is wasted if the lock is held. The count then starts again.
-const tryFirstAfter = 128
-
-// errQueueWithdrawn means that a session may be in a lock's queue, but the client has failed over to
-// a server that has no queues. That server would show the session as the holder before it has
-// claimed the lock, so the client must start again with a new session.
-var errQueueWithdrawn = errors.New("the server does not support lock queues")
-
 // acquire blocks until the session holds the lock.
 func (l *Lock) acquire(ctx context.Context, o LockOptions) error {
-	f := l.c.newFollower(l.Key, "")
+	f := l.c.newTracker(l.Key, "")
 	defer f.close()
-	for first := true; l.queued; first = false {
-		tryFirst := first && !o.Try && l.c.lockStreak.Add(1) > tryFirstAfter
-		held, meta, err := l.awaitTurn(ctx, o.Value, !o.Try && !tryFirst)
-		if tryFirst && !held {
-			l.c.lockStreak.Store(0)
-		}
+	for first := true; ; first = false {
+		held, meta, err := l.awaitTurn(ctx, o.Value, !o.Try)
 		l.unsure = l.unsure || isTemporary(err)
 		if needsOperator(err) || errors.Is(err, command.ErrBusy) { // The session's renewals report outages.
 			f.failed(err)
@@ -45,10 +32,6 @@ func (l *Lock) acquire(ctx context.Context, o LockOptions) error {
 			return nil
 		case err == nil && o.Try:
 			return ErrLockHeld
-		case lacksQueues(err) && first:
-			l.queued = false
-		case lacksQueues(err):
-			return errQueueWithdrawn
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
 		case err != nil && !isTemporary(err), o.Try && (needsOperator(err) || command.ReasonOf(err) == command.ReasonLocksPaused):
@@ -61,7 +44,6 @@ func (l *Lock) acquire(ctx context.Context, o LockOptions) error {
 			retry.Sleep(ctx, minRetryDelay)
 		}
 	}
-	return l.acquireUnqueued(ctx, o)
 }
 
 // needsOperator reports whether a request failed for a reason that usually lasts until an operator acts.
@@ -100,12 +82,5 @@ func (l *Lock) leaveQueue(ctx context.Context) (held bool, err error) {
 // never hides an earlier attempt that may have taken effect.
 func (l *Lock) queueRequest(method string) (request, error) {
 	path, err := keyPath("/v1/lock/", "key", l.Key)
-	return request{method: method, path: path, query: param("session", l.Session), write: true, follows: true, lockKey: l.Key}, err
-}
-
-// lacksQueues reports whether a request to a queue was rejected because the server, or a node to
-// which it forwarded the request, is too old.
-func lacksQueues(err error) bool {
-	apiErr, ok := err.(*Error) // errors.As would also match inside an UnreachableError.
-	return ok && (apiErr.Status == http.StatusNotFound || errors.Is(err, command.ErrCommandLevel) || errors.Is(err, command.ErrInvalidCommand))
+	return request{method: method, path: path, query: param("session", l.Session), write: true, recovers: true, follows: true, lockKey: l.Key}, err
 }

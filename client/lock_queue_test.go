@@ -21,6 +21,8 @@ func TestLock_WaitsWithANewSessionAfterItsRenewalsHaveLapsed(t *testing.T) {
 			w := httptest.NewRecorder()
 			w.Header().Set("X-Consul-Index", "1")
 			switch {
+			case r.Method == http.MethodPost:
+				refuseLikeAnOlderNode(w)
 			case r.URL.Path == "/v1/session/create":
 				fmt.Fprintf(w, `{"ID":"s%d"}`, sessions.Add(1))
 			case strings.HasPrefix(r.URL.Path, "/v1/session/renew/"):
@@ -57,6 +59,8 @@ func TestLock_KeepsWaitingThroughAnOutageThatOutlastsItsSession(t *testing.T) {
 			case elapsed > 0 && elapsed < 5*time.Minute:
 				w.WriteHeader(http.StatusServiceUnavailable)
 				io.WriteString(w, `{"error":"no_leader","message":"No cluster leader"}`)
+			case r.Method == http.MethodPost:
+				refuseLikeAnOlderNode(w)
 			case r.URL.Path == "/v1/session/create":
 				io.WriteString(w, `{"ID":"s"}`)
 			case elapsed == 0:
@@ -76,49 +80,6 @@ func TestLock_KeepsWaitingThroughAnOutageThatOutlastsItsSession(t *testing.T) {
 		}
 		if err := l.Unlock(t.Context()); err != nil {
 			t.Error(err)
-		}
-	})
-}
-
-func TestLock_TriesWithoutWaitingOnlyWhileThatSucceeds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var tries, waits int
-		var contended bool
-		c, err := New(Config{Addresses: []string{"a"}, HTTP: &http.Client{Transport: stream(func(r *http.Request) (*http.Response, error) {
-			w, body := httptest.NewRecorder(), "true"
-			w.Header().Set("X-Consul-Index", "1")
-			switch {
-			case r.URL.Path == "/v1/session/create":
-				body = `{"ID":"s"}`
-			case r.URL.Query().Has("wait"):
-				waits++
-			case r.Method == http.MethodPut:
-				tries++
-				body = fmt.Sprint(!contended)
-			}
-			io.WriteString(w, body)
-			return w.Result(), nil
-		})}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, phase := range []struct {
-			contended    bool
-			tries, waits int
-		}{{false, 0, tryFirstAfter}, {false, tryFirstAfter, 0}, {true, 1, tryFirstAfter}} {
-			tries, waits, contended = 0, 0, phase.contended
-			for range tryFirstAfter {
-				l, err := c.Lock(t.Context(), "k", LockOptions{})
-				if err == nil {
-					err = l.Unlock(t.Context())
-				}
-				if err != nil {
-					t.Fatal(err)
-				}
-			}
-			if tries != phase.tries || waits != phase.waits {
-				t.Errorf("got %d tries and %d waits, want %+v", tries, waits, phase)
-			}
 		}
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -33,6 +34,8 @@ func TestLock_ReportsWhyTheClusterRefusesIt(t *testing.T) {
 						fmt.Fprintf(w, `{"error":%q,"message":"refused"}`, refusal.Code)
 					case r.URL.Path == "/v1/session/create":
 						io.WriteString(w, `{"ID":"s"}`)
+					case strings.HasPrefix(r.URL.Path, renewalPath):
+						io.WriteString(w, "[{}]")
 					default:
 						io.WriteString(w, "[]")
 					}

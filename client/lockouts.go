@@ -40,7 +40,7 @@ func (c *Client) JoinTokens(ctx context.Context) ([]command.JoinTokenRecord, Met
 func (c *Client) RecordJoinToken(ctx context.Context, t command.JoinTokenRecord) (Meta, error) {
 	_, meta, err := callJSON[bool](ctx, c, putRequest(joinTokensPath, ""), t)
 	if e, ok := errors.AsType[*Error](err); ok && e.Status == http.StatusBadRequest && t.Authority != "" {
-		t.Authority = "" // earlier releases reject the field
+		t.Authority = "" // Some releases of protocol version 10 reject the field.
 		return c.RecordJoinToken(ctx, t)
 	}
 	return meta, err

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/command/siterules"
+	"github.com/holdfast-db/holdfast/internal/tlsfiles"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
@@ -46,11 +47,7 @@ func (l *Login) jwt(ctx context.Context) (string, error) {
 	if l.BearerToken != nil {
 		return l.BearerToken(ctx)
 	}
-	text, err := readText(l.BearerTokenFile)
-	if err == nil && strings.TrimSpace(string(text)) == "" {
-		err = fmt.Errorf("%s is empty", l.BearerTokenFile)
-	}
-	return string(text), err
+	return readSecret(l.BearerTokenFile)
 }
 
 // Login logs in once and returns the new token, with its secret. It does not change the token that c
@@ -61,7 +58,7 @@ func (c *Client) Login(ctx context.Context, l Login) (Token, Meta, error) {
 		return Token{}, Meta{}, err
 	}
 	if l.FallbackTokenFile != "" && c.RootSite() == "" {
-		text, _ := readText(l.FallbackTokenFile) // It is missing before the first login.
+		text, _ := tlsfiles.ReadText(l.FallbackTokenFile) // It is missing before the first login.
 		if _, site, _ := strings.Cut(strings.TrimSpace(string(text)), "@"); siterules.NamePattern.MatchString(site) {
 			c.rootSite.earlier.Store(&site)
 		}
@@ -97,13 +94,16 @@ func (c *Client) Logout(ctx context.Context) (Meta, error) {
 // [Config].Login first logs in, unless it has a valid token.
 func (c *Client) Secret(ctx context.Context) (string, error) {
 	if c.login == nil {
-		return c.token, nil
+		return c.currentToken(), nil
 	}
 	return c.login.secret(ctx)
 }
 
 // currentToken is like Secret, but never logs in.
 func (c *Client) currentToken() string {
+	if c.tokenFile != nil {
+		return *c.tokenFile.current.Load()
+	}
 	if c.login == nil {
 		return c.token
 	}
@@ -235,18 +235,12 @@ func (l *loginState) borrowDuringLogin(ctx context.Context) string {
 
 // publish passes a token or an error to the waiting requests. pending is nil unless the login continues.
 func (l *loginState) publish(t Token, borrows bool, err error, pending chan struct{}) {
-	if _, site, named := strings.Cut(t.SecretID, "@"); named && t.PerSite {
-		t.Root = siterules.ExpandSite(t.Root, site) // as an edge reports it
-	}
+	t.Root = expandedRoot(t, "")
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := time.Now()
 	if err == nil && l.current != "" && t.Root != l.root {
-		// Watches, caches and locks would silently continue on other keys.
-		err = &Error{
-			Status: http.StatusForbidden, Code: command.ErrForbidden.Code, sentinel: command.ErrForbidden,
-			Message: fmt.Sprintf("the login now gives the root prefix %q instead of %q", t.Root, l.root), Hint: "restart the program to use the new root",
-		}
+		err = otherRootError("the login", t.Root, l.root)
 	}
 	l.err = err
 	if err != nil {
@@ -264,10 +258,27 @@ func (l *loginState) publish(t Token, borrows bool, err error, pending chan stru
 	l.pending = pending
 }
 
+// expandedRoot returns the root prefix of t as an edge reports it. site applies if the secret names none.
+func expandedRoot(t Token, site string) string {
+	_, named, _ := strings.Cut(t.SecretID, "@")
+	if site = cmp.Or(named, site); site == "" || !t.PerSite {
+		return t.Root
+	}
+	return siterules.ExpandSite(t.Root, site)
+}
+
+// otherRootError refuses a new token with which watches, caches and locks would silently continue on other keys.
+func otherRootError(source, root, previous string) error {
+	return &Error{
+		Status: http.StatusForbidden, Code: command.ErrForbidden.Code, sentinel: command.ErrForbidden,
+		Message: fmt.Sprintf("%s now gives the root prefix %q instead of %q", source, root, previous), Hint: "restart the program to use the new root",
+	}
+}
+
 // borrow returns the token in FallbackTokenFile, if a node accepts it.
 func (l *loginState) borrow(ctx context.Context) (t Token, err error) {
-	text, err := readText(l.how.FallbackTokenFile)
-	r := read([]ReadOption{Stale(), asFollower}).request("/v1/acl/token/self")
+	text, err := tlsfiles.ReadText(l.how.FallbackTokenFile)
+	r := read([]ReadOption{Stale(), asTracker}).request("/v1/acl/token/self")
 	r.token = strings.TrimSpace(string(text))
 	if err == nil && r.token != "" {
 		t, _, err = call[Token](ctx, l.c, r)
@@ -306,8 +317,12 @@ func (l *loginState) discard(secret string) {
 	}
 }
 
-// failover is like tryServers, but first logs in if the client needs to.
+// failover is like tryServers, but first logs in if the client needs to, and follows Config.TokenFile.
 func (c *Client) failover(ctx context.Context, r request, try func(server) (sent bool, err error)) (err error) {
+	if c.tokenFile != nil && r.token == "" && !r.isLogin {
+		// A request that is not monitored is a bulk transfer, which cannot be repeated.
+		return c.tokenFile.use(ctx, r.follows, func(string) (bool, error) { return r.monitored, c.tryServers(ctx, r, try) })
+	}
 	var secret string
 	if c.needsLogin(&r) {
 		if secret, err = c.login.secret(ctx); err != nil {

@@ -10,7 +10,7 @@ import (
 
 const lostSecurityPath = "/v1/operator/lost-security"
 
-// LostSecurity lists the tokens, policies and lockouts of which a promotion or a rollback may have lost a change.
+// LostSecurity lists the tokens, policies and lockouts of which a promotion or a disk revert may have lost a change.
 func (c *Client) LostSecurity(ctx context.Context, opts ...ReadOption) (command.LostSecurity, Meta, error) {
 	return call[command.LostSecurity](ctx, c, read(opts).request(lostSecurityPath))
 }

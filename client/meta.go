@@ -43,7 +43,7 @@ func parseFields(s server, fields multiplex.Fields) (a responseInfo) {
 		case "X-Holdfast-Rules":
 			m.rules = value
 		case "X-Holdfast-History":
-			a.history = number(value)
+			m.history, m.statesHistory = number(value), true
 		case "X-Holdfast-Node":
 			m.Node = value
 		case "X-Holdfast-Site":
@@ -60,7 +60,7 @@ func parseFields(s server, fields multiplex.Fields) (a responseInfo) {
 				m.Staleness, m.StalenessKnown = time.Duration(ms*float64(time.Millisecond)), err == nil
 			}
 		case "X-Holdfast-Await":
-			m.AwaitTimeout, m.Behind = value == "timeout", value == "behind"
+			m.AwaitTimeout, m.Behind, m.Undelivered = value == "timeout", value == "behind", value == "undelivered"
 		case "X-Holdfast-Journaled":
 			m.Journaled = value
 		case "X-Holdfast-Missing-Sites":
@@ -89,6 +89,8 @@ func parseFields(s server, fields multiplex.Fields) (a responseInfo) {
 			m.rootSite = value
 		case "X-Holdfast-Unfinished-Mirror":
 			m.UnfinishedMirror = value == "true"
+		case "X-Holdfast-Mirrored":
+			m.NotMirrored = value == "false"
 		case "X-Holdfast-Edge":
 			m.Edge = value == "true"
 		case "X-Holdfast-Fresh-As-Of":

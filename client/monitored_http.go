@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"net/textproto"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -16,7 +17,11 @@ import (
 // doMonitored sends a request over plain HTTP, and monitors it until the body of the response is closed.
 func (c *Client) doMonitored(s server, req *http.Request) (*http.Response, error) {
 	e := c.endpoint(s)
-	conns := cmp.Or(s.conns, e.pool.Load())
+	pool := &e.pool
+	if strings.HasPrefix(req.URL.Path, renewalPath) {
+		pool = &e.renewals
+	}
+	conns := cmp.Or(s.conns, pool.Load())
 	if s.policy.limit == 0 {
 		return conns.Do(req)
 	}

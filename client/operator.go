@@ -67,7 +67,7 @@ func (c *Client) PromoteSite(ctx context.Context, site, confirm string, force bo
 
 // AdvanceRevision makes revisions, and thereby fencing tokens, jump far above both the current revision
 // and after, which may be 0. It returns the new revision. Use it after the disks of all voters were rolled
-// back. Keys and history are kept, and no locks are granted for at least 30 seconds.
+// back. Keys and history are kept, and no locks are granted until an operator ends the pause; see [Client.SetLockPause].
 func (c *Client) AdvanceRevision(ctx context.Context, after uint64) (uint64, Meta, error) {
 	r := request{method: http.MethodPost, path: "/v1/operator/advance-revision", write: true}
 	if after > 0 {
@@ -195,7 +195,7 @@ func (c *Client) Safeguards(ctx context.Context) (command.Safeguards, Meta, erro
 	return command.Safeguards{Enforced: v.Enforced != nil && *v.Enforced}, meta, err
 }
 
-// SetSafeguards sets how the cluster treats the effects of changes. Enforcement needs protocol version 9 on all members.
+// SetSafeguards sets how the cluster treats the effects of changes.
 func (c *Client) SetSafeguards(ctx context.Context, s command.Safeguards) (Meta, error) {
 	_, meta, err := callJSON[bool](ctx, c, putRequest("/v1/operator/safeguards", ""), s)
 	return meta, err

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -21,8 +22,8 @@ type readOptions struct {
 	follows bool
 }
 
-// asFollower is the ReadOption of a follower. See request.follows.
-func asFollower(o *readOptions) { o.follows = true }
+// asTracker is the ReadOption of a tracker. See request.follows.
+func asTracker(o *readOptions) { o.follows = true }
 
 // Consistent makes a read linearizable: it reflects every write that was acknowledged before the
 // read began. It works on any node, costs a round trip to the leader, and fails with
@@ -133,7 +134,7 @@ type writeOptions struct {
 
 // CAS makes a Put or Delete a check-and-set operation: it succeeds only if the key's ModifyRevision
 // equals n, and otherwise returns false. For Put, an n of zero requires that the key does not
-// exist.
+// exist. For [Client.Deploy], n is the revision of the prefix.
 func CAS(n uint64) WriteOption {
 	return func(o *writeOptions) { o.query.Set("cas", strconv.FormatUint(n, 10)) }
 }
@@ -194,7 +195,7 @@ func Release(session string) WriteOption {
 // revisions show a rebuild or a promotion since the client's last response.
 //
 // The cluster remembers the result for 15 minutes by default, which costs about as much as a small
-// write. Once applies to Put, Delete, DeleteTree, Increment, Renew and Txn.
+// write. Once applies to Put, Delete, DeleteTree, Increment, Renew, Txn and Deploy.
 func Once() WriteOption {
 	return func(o *writeOptions) { o.idempotencyKey = newIdempotencyKey() }
 }
@@ -208,16 +209,17 @@ func IdempotencyKey(key string) WriteOption {
 
 // Await delays the response to a write until all members and edges at site have applied the write,
 // or until d has passed. The site may also be a pattern, or a comma-separated list such as
-// "shop-*,east". An empty site means all sites. If d is zero, the server waits for 5 seconds.
+// "shop-*,east". "all" or an empty string means all sites, and "site:all" a site of that name.
+// If d is zero, the server waits for 5 seconds.
 //
-// A timeout is not an error, because the write is committed regardless. It sets Meta.AwaitTimeout,
-// and Meta.MissingSites names the sites that have not confirmed the write.
+// After a timeout the write is committed, and the call returns its usual results with [ErrAwaitTimeout].
+// Meta.MissingSites then names the sites that have not confirmed the write.
 func Await(site string, d time.Duration) WriteOption {
 	return func(o *writeOptions) {
-		if site == "" {
+		if site == "" || site == "all" {
 			o.query.Set("await", "all")
 		} else {
-			o.query.Set("await", "site:"+site)
+			o.query.Set("await", "site:"+strings.TrimPrefix(site, "site:"))
 		}
 		if d > 0 {
 			o.query.Set("wait", d.String())

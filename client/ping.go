@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// pingTimeout is how long all pings may go unanswered on a fast link before a follower reports that.
+	// pingTimeout is how long all pings may go unanswered on a fast link before a tracker reports that.
 	pingTimeout = 5 * time.Second
 	// pingAgainAfter is how long a ping may take, beyond its round trips, before another one tries a new connection.
 	// It doubles with each ping that gets no response, up to pingInterval.
@@ -42,6 +42,9 @@ type pingResult struct {
 // isRoutine reports whether the route has no heartbeats, so that the next ping is no sign of trouble.
 func (p pingResult) isRoutine() bool { return !p.ended.IsZero() && !p.beats }
 
+// answers reports whether the ping began at about the given time, or later.
+func (p pingResult) answers(since time.Time) bool { return !p.began.Before(since.Add(-pingSharing)) }
+
 // lastPing returns the last successful ping, or the zero value.
 func (e *endpoint) lastPing() pingResult {
 	e.mu.Lock()
@@ -54,11 +57,6 @@ func (e *endpoint) lastPingOf(node string) time.Time {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.pings.nodes[node]
-}
-
-// hasAnswered reports whether the server has answered a ping that began at about the given time, or later.
-func (e *endpoint) hasAnswered(since time.Time) bool {
-	return !e.lastPing().began.Before(since.Add(-pingSharing))
 }
 
 // pingIfDue starts a ping in the background, unless an earlier one is too recent.

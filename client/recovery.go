@@ -30,8 +30,7 @@ func (c *Client) Survivors(ctx context.Context) (Survivors, Meta, error) {
 	return call[Survivors](ctx, c, getRequest("/v1/operator/recovery"))
 }
 
-// SurvivorsAt returns the report of the member with the given ID, which the responding member fetches. An older
-// release returns its own report instead.
+// SurvivorsAt returns the report of the member with the given ID, which the responding member fetches.
 func (c *Client) SurvivorsAt(ctx context.Context, id string) (Survivors, Meta, error) {
 	r := getRequest("/v1/operator/recovery")
 	r.query = param("id", id)

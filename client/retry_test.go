@@ -74,7 +74,7 @@ func TestSessionRenewal_SurvivesAHungNode(t *testing.T) {
 		}).client(t)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		if err := c.renewPeriodically(ctx, "s", "", 15*time.Second, func(time.Time) {}); err != nil {
+		if err := c.renewPeriodically(ctx, "s", "", 15*time.Second, time.Now(), func(time.Time) {}); err != nil {
 			t.Error(err)
 		}
 	})

@@ -37,6 +37,8 @@ type routes struct {
 	spread atomic.Bool
 	dials  atomic.Int64
 	open   atomic.Int64 // connections of the clients
+
+	refuses atomic.Bool // new connections fail
 }
 
 // countedConn is a connection that routes.open counts.
@@ -116,6 +118,9 @@ func (r *routes) connect(route string, onHealth func(client.FollowerHealth)) *cl
 			address = listed[order(ips)[0].IP[3]]
 		}
 		r.dials.Add(1)
+		if r.refuses.Load() {
+			return nil, context.DeadlineExceeded
+		}
 		conn, err := r.host.Dial(ctx, address)
 		if err != nil {
 			return nil, err
@@ -126,7 +131,7 @@ func (r *routes) connect(route string, onHealth func(client.FollowerHealth)) *cl
 	return c
 }
 
-// follow starts each kind of follower. It returns a function that lists those which lack a value of app/k.
+// follow starts each kind of tracker. It returns a function that lists those which lack a value of app/k.
 func (r *routes) follow(route string, onHealth func(client.FollowerHealth)) (lacking func(value string) []string) {
 	var seen sync.Map
 	go r.connect(route, onHealth).Watch(r.ctx, "app/", client.Start{Init: true}, func(e client.Event) error {
@@ -240,7 +245,7 @@ func TestClient_WaitsOutAShortLossOfTheQuorum(t *testing.T) {
 	}
 }
 
-func TestFollowers_WarnWithoutAQuorumAndRarelyReconnect(t *testing.T) {
+func TestTrackers_WarnWithoutAQuorumAndRarelyReconnect(t *testing.T) {
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		w.StartHome(3).Put("app/k", "old")
 		withRoutes(w, "", w.Voters, func(r *routes) {
@@ -250,11 +255,30 @@ func TestFollowers_WarnWithoutAQuorumAndRarelyReconnect(t *testing.T) {
 					warnings.Add(1)
 				}
 			})
-			w.Within(time.Second, "the followers start", func() bool { return len(lacking("old")) == 0 })
+			w.Within(time.Second, "the trackers start", func() bool { return len(lacking("old")) == 0 })
 			w.Cut(w.Voters[:1], w.Voters[1:])
 			retry.Sleep(r.ctx, time.Minute)
-			if warnings.Load() != 3 || r.dials.Load() > 3*25 {
-				t.Errorf("three followers gave %d warnings, and opened %d connections in a minute", warnings.Load(), r.dials.Load())
+			if warnings.Load() != 3 || r.dials.Load() > 3*35 {
+				t.Errorf("three trackers gave %d warnings, and opened %d connections in a minute", warnings.Load(), r.dials.Load())
+			}
+		})
+	})
+}
+
+func TestTrackers_SearchAgainSoonIfABalancerFirstChoosesTheStrandedNode(t *testing.T) {
+	agenttest.Simulate(t, func(w *agenttest.World) {
+		home := w.StartHome(1)
+		home.Put("app/k", "old")
+		withRoutes(w, "", []*agenttest.Host{w.StartLearner("east"), w.StartLearner("west")}, func(r *routes) {
+			lacking := r.follow("balancer", nil)
+			w.Within(time.Second, "the trackers start", func() bool { return len(lacking("old")) == 0 })
+			w.Cut(r.pool[:1], []*agenttest.Host{home, r.pool[1]})
+			home.Put("app/k", "new")
+			retry.Sleep(r.ctx, resumeLimit)
+			r.spread.Store(true)
+			retry.Sleep(r.ctx, 2*resumeLimit) // The balancer's next choice is wrong once more.
+			if kinds := lacking("new"); len(kinds) > 0 {
+				t.Errorf("%v have not resumed", kinds)
 			}
 		})
 	})

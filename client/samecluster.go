@@ -11,16 +11,16 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// errOtherCluster is the error of an attempt at a server that the client's followers must not use.
+// errOtherCluster is the error of an attempt at a server that the client's trackers must not use.
 var errOtherCluster = errors.New("the node belongs to another cluster, not the one that this client follows")
 
 // unnamedCluster stands for the cluster of a node that is too old to state it.
 const unnamedCluster = "?"
 
-// followedCluster keeps a client's followers with the cluster that first served one of them. They
+// followedCluster keeps a client's trackers with the cluster that first served one of them. They
 // change to another cluster only if it replaces that one at one of its addresses, as after a rebuild.
 type followedCluster struct {
-	// surveyor has an element while a follower runs a survey.
+	// surveyor has an element while a tracker runs a survey.
 	surveyor chan struct{}
 
 	mu        sync.Mutex
@@ -39,7 +39,7 @@ func (a addressCluster) isOther(id string) bool {
 	return a.last != "" && a.last != id && (a.followed == "" || a.followed == a.last)
 }
 
-// note records the cluster in a response, and returns errOtherCluster if followers must not use the
+// note records the cluster in a response, and returns errOtherCluster if trackers must not use the
 // response. Otherwise, if follow is set, that cluster is the followed one from now on.
 func (fc *followedCluster) note(m Meta, follow bool) error {
 	fc.mu.Lock()
@@ -100,9 +100,9 @@ func (c *Client) otherClusterAddresses() (others []string) {
 }
 
 // survey finds out the cluster of each server until ctx is done. Only a client that has seen an
-// address before a rebuild can tell the rebuilt cluster from an unrelated one. The followers of a
+// address before a rebuild can tell the rebuilt cluster from an unrelated one. The trackers of a
 // client take turns, so that only one of them sends requests.
-func (f *follower) survey(ctx context.Context) {
+func (f *tracker) survey(ctx context.Context) {
 	select {
 	case f.c.cluster.surveyor <- struct{}{}:
 		defer func() { <-f.c.cluster.surveyor }()

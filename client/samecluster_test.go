@@ -46,8 +46,8 @@ func clusterNodes(describe func(host string) string) stream {
 	}
 }
 
-func TestFollowers_StayWithTheirCluster(t *testing.T) {
-	followers := map[string]func(context.Context, *Client, func(key string)){
+func TestTrackers_StayWithTheirCluster(t *testing.T) {
+	trackers := map[string]func(context.Context, *Client, func(key string)){
 		"Follow": func(ctx context.Context, c *Client, got func(string)) {
 			_ = c.Follow(ctx, "", func(l *Listing) error { got(l.Records[0].Key); return nil })
 		},
@@ -84,7 +84,7 @@ func TestFollowers_StayWithTheirCluster(t *testing.T) {
 		"rebuilt at the unused address": {[]string{"one one", "one! two", "one! -"}, "one two", true},
 		"the other node joins":          {[]string{"one two", "- one", "- two"}, "one two", false},
 	} {
-		for kind, follow := range followers {
+		for kind, follow := range trackers {
 			synctest.Test(t, func(t *testing.T) {
 				const phase = 20 * time.Second
 				var (
@@ -156,6 +156,9 @@ func TestLock_StaysWithItsClusterWhileItWaits(t *testing.T) {
 				res, err := clusterNodes(describe)(r)
 				if q := r.URL.Query(); err == nil && !q.Has("keys") && !q.Has("consistent") {
 					res.Header.Del("X-Holdfast-Cluster")
+				}
+				if err == nil && r.Method == http.MethodPost {
+					res.StatusCode, res.Body = http.StatusMethodNotAllowed, io.NopCloser(strings.NewReader(olderNodeRefusal))
 				}
 				if err != nil || r.Method != http.MethodPut {
 					return res, err

@@ -25,15 +25,15 @@ func (c *Client) Schemas(ctx context.Context, opts ...ReadOption) ([]command.Sch
 }
 
 // SchemasFor is like [Client.Schemas] for the schemas that may apply under prefix, whose site replaces {site}. The
-// schema of a document lacks its JSONSchema if the token may read only part of the document. At an edge, or a
-// node of an earlier version, SchemasFor returns [errors.ErrUnsupported].
+// schema of a document lacks its JSONSchema if the token may read only part of the document. At an edge,
+// SchemasFor returns [errors.ErrUnsupported].
 func (c *Client) SchemasFor(ctx context.Context, prefix string, opts ...ReadOption) ([]command.Schema, Meta, error) {
 	path, err := keyPath("/v1/schemas-for/", "prefix", prefix)
 	if err != nil {
 		return nil, Meta{}, err
 	}
 	schemas, meta, err := call[[]command.Schema](ctx, c, read(opts).request(path))
-	if hasCode(err, "unknown_path") || errors.Is(err, command.ErrNotOnEdge) {
+	if errors.Is(err, command.ErrNotOnEdge) {
 		err = fmt.Errorf("%w: %w", errors.ErrUnsupported, err)
 	}
 	return schemas, meta, err
@@ -73,7 +73,7 @@ func (c *Client) CheckSchema(ctx context.Context, s command.Schema, after string
 
 // ValidateValues returns [ErrSchemaViolation] if a schema would reject one of the values, whose keys
 // are relative to prefix. It stores nothing, and does not read the values if no schema can apply. At an
-// edge whose site may not write a key, or a node of an earlier version, it returns [errors.ErrUnsupported].
+// edge whose site may not write a key, it returns [errors.ErrUnsupported].
 func (c *Client) ValidateValues(ctx context.Context, prefix string, values iter.Seq2[string, []byte]) error {
 	r, err := schemaRequest(http.MethodPost, "/v1/validate", command.Schema{Prefix: prefix})
 	if err != nil {
@@ -83,7 +83,7 @@ func (c *Client) ValidateValues(ctx context.Context, prefix string, values iter.
 	send := func() (hasSchemas bool, err error) {
 		// The field is a pointer, because a response with only zero values would seem not to be from Holdfast.
 		reply, _, err := callJSON[struct{ HasSchemas *bool }](ctx, c, r, batch)
-		if hasCode(err, "unknown_path") || errors.Is(err, command.ErrNotOnEdge) {
+		if errors.Is(err, command.ErrNotOnEdge) {
 			err = fmt.Errorf("%w: %w", errors.ErrUnsupported, err)
 		}
 		batch, size = batch[:0], 0

@@ -38,6 +38,7 @@ var (
 var (
 	ErrNotAnswered     = command.ErrNotAnswered     // transaction was applied, but its result is too large to return
 	ErrNotJournaled    = command.ErrNotJournaled    // the write is committed, but not journaled
+	ErrAwaitTimeout    = command.ErrAwaitTimeout    // the write is committed, but the awaited sites or journals have not confirmed it
 	ErrLockUnconfirmed = command.ErrLockUnconfirmed // the transaction is committed, but its lock may no longer be held
 	ErrPeer            = command.ErrPeer            // a request between nodes failed; a write may have happened
 )

@@ -34,7 +34,7 @@ type server struct {
 
 func parseServer(given route.Given, address string) (server, error) {
 	base, err := given.URL(address)
-	return server{serverID: serverID{address: strings.TrimSpace(address)}, base: base}, err
+	return server{address: strings.TrimSpace(address), base: base}, err
 }
 
 // is reports whether both values stand for the same server.

@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"time"
@@ -65,14 +64,19 @@ func (c *Client) CreateSession(ctx context.Context, s Session, opts ...WriteOpti
 
 // createSession sends r as a request to create the session s.
 func (c *Client) createSession(ctx context.Context, r request, s Session) (id string, meta Meta, err error) {
+	r.path, r.contentType = "/v1/session/create", "application/json"
+	created, meta, err := callJSON[struct{ ID string }](ctx, c, r, s.forRequest())
+	return created.ID, meta, err
+}
+
+// forRequest returns s as a request to create it must state it.
+func (s Session) forRequest() Session {
 	// Like Consul, a node takes a delay of less than 1000 nanoseconds for that many seconds.
 	if d := s.LockDelay; d != nil && *d > 0 && *d < Duration(time.Microsecond) {
 		s.LockDelay = new(Duration(time.Microsecond))
 	}
 	s.Owner = "" // s may come from a list
-	r.path, r.contentType = "/v1/session/create", "application/json"
-	created, meta, err := callJSON[struct{ ID string }](ctx, c, r, s)
-	return created.ID, meta, err
+	return s
 }
 
 // DestroySession destroys a session. The keys that it holds are unlocked or deleted, according to
@@ -91,11 +95,7 @@ func (c *Client) DestroySessionWith(ctx context.Context, id string, opts ...Writ
 // RevokeSession destroys the session of another client, which may still be running. Its locks and semaphores
 // stay unavailable for its TTL plus its lock delay, so that the client can notice.
 func (c *Client) RevokeSession(ctx context.Context, id string, opts ...WriteOption) (Meta, error) {
-	meta, err := c.endSession(ctx, "/v1/session/revoke/"+id, opts)
-	if e, ok := err.(*Error); ok && (e.Code == "unknown_path" || errors.Is(e, command.ErrInvalidCommand)) {
-		err = command.ErrCommandLevel.With("%v", err)
-	}
-	return meta, err
+	return c.endSession(ctx, "/v1/session/revoke/"+id, opts)
 }
 
 // OnlyQueued makes [Client.RevokeSession] wait for the TTL only if the session has used a lock queue, as those
@@ -153,7 +153,7 @@ func (c *Client) RenewSession(ctx context.Context, id string) (Session, Meta, er
 
 // renewal returns the request that renews a session. lockKey is as in request.
 func renewal(id, lockKey string) request {
-	return request{method: http.MethodPut, path: "/v1/session/renew/" + id, lockKey: lockKey}
+	return request{method: http.MethodPut, path: renewalPath + id, lockKey: lockKey}
 }
 
 // Session returns the session with the given ID, or [ErrSessionNotFound].

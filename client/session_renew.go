@@ -5,21 +5,28 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
+const (
+	renewalPath = "/v1/session/renew/"
+	// firstRenewalDelay spares a short hold the renewal, and otherwise opens the connection for renewals while
+	// nearly all of the TTL is left.
+	firstRenewalDelay = 250 * time.Millisecond
+)
+
 // renewPeriodically renews the session of the lock on key until ctx is done, and then returns nil. It returns
 // ErrSessionNotFound if the session no longer exists. It retries temporary errors until ttl
 // has passed since the last successful renewal. After that the session may have expired, so it
-// returns the last error. It passes the start of each successful renewal to the callback.
-func (c *Client) renewPeriodically(ctx context.Context, id, key string, ttl time.Duration, onRenewal func(time.Time)) error {
-	f := c.newFollower(key, "")
+// returns the last error. renewed is when the TTL began. The callback gets the start of each successful renewal.
+func (c *Client) renewPeriodically(ctx context.Context, id, key string, ttl time.Duration, renewed time.Time, onRenewal func(time.Time)) error {
+	f := c.newTracker(key, "")
 	defer f.close()
-	renewed := time.Now()
 	var took time.Duration // by the last successful renewal
-	for next := ttl / 3; retry.Sleep(ctx, next); {
+	for next := min(firstRenewalDelay, ttl/3-time.Since(renewed)); retry.Sleep(ctx, next); {
 		sent := time.Now()
 		// A shorter limit would close a connection that is merely slow, and a new one is slower still.
 		bounded, cancel := context.WithDeadline(ctx, renewed.Add(ttl))
@@ -68,19 +75,18 @@ func (c *Client) renewAnywhere(ctx context.Context, r request, interval time.Dur
 	extra, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 
-	var first sync.Once
+	var renewed atomic.Bool
 	ask := func(e *endpoint) {
 		s, only := e.aside(), r
 		only.only = &s
-		_, _, err := c.oneSession(extra, only)
-		e.release(s, err == nil)
-		if err == nil {
-			first.Do(func() {
-				end(errRenewed)
-				e.discard(discardInterval)
-				c.startAt(s)
-			})
+		if _, _, err := c.oneSession(extra, only); err != nil || renewed.Swap(true) {
+			e.release(s, err == nil)
+			return
 		}
+		end(errRenewed)
+		e.discard(discardInterval)
+		e.renewals.Swap(s.conns).CloseIdleConnections()
+		c.startAt(s)
 	}
 	requests.Go(func() {
 		for retry.Sleep(extra, interval) {

@@ -10,13 +10,9 @@ import (
 const siteLabelsPath = "/v1/site-labels"
 
 // SiteLabels returns the labels of all sites that have any. An edge knows only those of its own
-// site. A server that is too old to support labels is reported as having none.
+// site.
 func (c *Client) SiteLabels(ctx context.Context, opts ...ReadOption) (command.SiteLabels, Meta, error) {
-	all, meta, err := call[command.SiteLabels](ctx, c, read(opts).request(siteLabelsPath))
-	if hasCode(err, "unknown_path") {
-		return command.SiteLabels{}, meta, nil
-	}
-	return all, meta, err
+	return call[command.SiteLabels](ctx, c, read(opts).request(siteLabelsPath))
 }
 
 // LabelSite sets and removes labels of the named site, which need not have any nodes yet. The request

@@ -40,7 +40,7 @@ func (c *Client) PlanSitePolicy(ctx context.Context, site string, change *comman
 // in its plan. It fails if a policy or a label has changed since the preview.
 func (c *Client) ChangeSitePolicy(ctx context.Context, site string, change *command.SitePolicyChange, plan command.SitePolicyPlan) (Meta, error) {
 	q := param("cas", strconv.FormatUint(plan.Index, 10))
-	if len(plan.Wider) > 0 || plan.Emptied() != nil {
+	if len(plan.Wider)+len(plan.Narrower) > 0 {
 		q += "&" + param("force", "true")
 	}
 	return withoutValue(callSitePolicy[bool](ctx, c, site, change, q))

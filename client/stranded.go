@@ -16,8 +16,12 @@ const (
 	// maxReconnects is how many new connections the client opens to one address, in the hope that
 	// a load balancer sends one of them to a working node.
 	maxReconnects = 5
+	// laterReconnects replaces it if those have not helped. With one, a balancer that alternates could always choose wrongly.
+	laterReconnects = 2
 	// outageMemory is how long the client remembers that those connections have not helped.
 	outageMemory = time.Minute
+	// strandedPoll is how often a monitor looks whether the node is stranded.
+	strandedPoll = 200 * time.Millisecond
 )
 
 type searchResult struct {
@@ -25,13 +29,8 @@ type searchResult struct {
 	ended time.Time
 }
 
-// leavesStranded reports whether the request's node is stranded while another has a leader. It looks for one only
-// once, because the whole cluster may lack a leader, and then return.
+// leavesStranded reports whether the request's node stays stranded while another has a leader.
 func (m *monitor) leavesStranded(ctx context.Context) bool {
-	if !m.pulse.Stranded.Load() {
-		return false
-	}
-	m.policy.leavesStranded = false
 	// The delay lets a refusal arrive, after which the outcome of a write is known.
 	return m.findsReadyNode(ctx) && retry.Sleep(ctx, strandedPoll) && m.pulse.Stranded.Load() && !m.responded.Load()
 }
@@ -77,7 +76,7 @@ func (e *endpoint) reconnect(ctx context.Context) (node string) {
 	case last.ended.After(asked), last.node == "" && age < searchInterval:
 		return last.node
 	case last.node == "" && age < outageMemory:
-		tries = 1
+		tries = laterReconnects
 	}
 	limited, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()

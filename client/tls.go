@@ -2,18 +2,13 @@ package client
 
 import (
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"reflect"
 	"strconv"
 
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
-
-	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/tlsfiles"
 )
 
 // TLS describes a client's TLS settings in terms of files. [TLS.Config] converts it to a value for
@@ -63,43 +58,28 @@ func Environment() (t TLS, ssl bool, err error) {
 // Config loads the files and returns a configuration for [Config].TLS that requires TLS 1.2 or
 // later. It returns an error if a file cannot be read or does not contain a usable certificate or
 // key.
+//
+// A [Client] with this configuration, or a clone of it, reads the files again for each new connection. It keeps the
+// previous contents while a file is missing or incomplete, or while the key does not match the certificate. If the
+// caller changes RootCAs or Certificates, that field stays as it was set. So does all of a configuration in Config.HTTP.
 func (t TLS) Config() (*tls.Config, error) {
 	if t == (TLS{}) {
 		return blankConfig(), nil
 	}
 	c := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: t.ServerName, InsecureSkipVerify: t.Insecure}
-	if t.CAPath != "" {
-		pool, err := loadCAPath(t.CAPath)
-		if err != nil {
+	var err error
+	if t.CAFile != "" || t.CAPath != "" {
+		if c.RootCAs, err = tlsfiles.LoadCAs(t.CAFile, t.CAPath); err != nil {
 			return nil, err
-		}
-		c.RootCAs = pool
-	}
-	if t.CAFile != "" {
-		b, err := readText(t.CAFile)
-		if err != nil {
-			return nil, err
-		}
-		if c.RootCAs == nil {
-			c.RootCAs = x509.NewCertPool()
-		}
-		if !c.RootCAs.AppendCertsFromPEM(b) {
-			return nil, fmt.Errorf("%s contains no PEM certificate", t.CAFile)
 		}
 	}
 	if (t.CertFile == "") != (t.KeyFile == "") {
 		return nil, errors.New("a client certificate needs both a certificate file and a key file")
 	}
 	if t.CertFile != "" {
-		pair, err := tls.LoadX509KeyPair(t.CertFile, t.KeyFile)
-		if err != nil {
-			key, _ := os.ReadFile(t.KeyFile) // err already reports an unreadable file.
-			if encrypted := command.CheckKeyUnencrypted(key); encrypted != nil {
-				err = fmt.Errorf("%s: %w", t.KeyFile, encrypted)
-			}
+		if c.Certificates, err = tlsfiles.LoadCertificate(t.CertFile, t.KeyFile); err != nil {
 			return nil, err
 		}
-		c.Certificates = []tls.Certificate{pair}
 	}
 	return c, nil
 }
@@ -113,40 +93,4 @@ func blankConfig() *tls.Config {
 // hasSettings reports whether conf asks for TLS.
 func hasSettings(conf *tls.Config) bool {
 	return conf != nil && !reflect.DeepEqual(conf.Clone(), blankConfig())
-}
-
-// loadCAPath returns the certificates in the files of a directory. It skips subdirectories, dangling links and files
-// without certificates, which mounted Kubernetes secrets and /etc/ssl/certs contain.
-func loadCAPath(dir string) (*x509.CertPool, error) {
-	entries, err := os.ReadDir(dir)
-	if err != nil {
-		return nil, err
-	}
-	pool, found := x509.NewCertPool(), false
-	for _, entry := range entries {
-		file := filepath.Join(dir, entry.Name())
-		if info, err := os.Stat(file); err != nil || !info.Mode().IsRegular() {
-			continue
-		}
-		b, err := readText(file)
-		if err != nil {
-			return nil, err
-		}
-		found = pool.AppendCertsFromPEM(b) || found
-	}
-	if !found {
-		return nil, fmt.Errorf("%s contains no PEM certificates", dir)
-	}
-	return pool, nil
-}
-
-// readText reads a text file and returns it as UTF-8. It removes a byte order mark and converts
-// UTF-16, which some editors write.
-func readText(path string) ([]byte, error) {
-	b, err := os.ReadFile(path)
-	if err != nil {
-		return nil, err
-	}
-	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), b)
-	return text, err
 }

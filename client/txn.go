@@ -78,10 +78,10 @@ func (c *Client) txn(ctx context.Context, ops []TxnOp, o writeOptions) (TxnResul
 		return TxnResult{}, Meta{}, err
 	}
 	response, meta, err := call[txnResponse](ctx, c, r)
-	if err != nil {
+	if hasFailed(err) {
 		return TxnResult{}, meta, err
 	}
-	return response.result(), meta, nil
+	return response.result(), meta, err
 }
 
 // txnRequest returns the request that executes ops.

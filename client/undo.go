@@ -24,7 +24,7 @@ func (c *Client) RevisionAt(ctx context.Context, t time.Time, opts ...ReadOption
 // InBackup makes [Client.RevisionAt] also search the cluster's backup, and makes [Client.History]
 // list the changes in the backup instead of those in history. Meta.Oldest is then the oldest revision
 // after which the backup has no gap. Both return [ErrNoPointInTime] if the backup does not cover
-// the request. An edge or an older node rejects the option.
+// the request. An edge rejects the option.
 func InBackup() ReadOption {
 	return func(o *readOptions) { o.query.Set("in", command.SourceBackup) }
 }
@@ -38,9 +38,6 @@ func (c *Client) ListInBackup(ctx context.Context, prefix string, revision uint6
 	o := read([]ReadOption{Stale(), InBackup()})
 	o.query.Set("recurse", "")
 	changes, a, err := c.changes(ctx, "/v1/history/"+prefix, Span{To: revision}, o)
-	if errors.Is(err, command.ErrKeyNotFound) || (err == nil && a.meta.Oldest > revision) { // The response is the history of one key.
-		return nil, a.meta, errors.New("this node is too old to read a prefix from the backup")
-	}
 	records := make([]command.Record, len(changes))
 	for i, ch := range changes {
 		records[i] = ch.Record
@@ -68,16 +65,15 @@ type UndoOptions struct {
 	// address, or "reason:" followed by a reason. It can be combined with a range, Time, Revision
 	// or Change. On its own, it selects from the whole history.
 	//
-	// A selection that matches no change fails with ErrKeyNotFound. A node that is too old
-	// to select changes rejects the request and changes nothing.
+	// A selection that matches no change fails with ErrKeyNotFound.
 	Author string
 	// Changes supplies the changes to select from, in place of the cluster's history. Each line is
 	// one command.UndoChange in JSON. The changes of a key must be ordered oldest first, and begin
 	// with the key's state before the range. Changes requires FirstRevision and LastRevision.
 	Changes io.ReadSeeker
 
-	// WaitFor holds Journaled and Await options. The Await field of the summary is
-	// AwaitDone only if they were satisfied.
+	// WaitFor holds Journaled and Await options. Unless they are satisfied, Undo
+	// returns the summary with [ErrAwaitTimeout].
 	WaitFor []WriteOption
 
 	// DryRun reports the differences without changing anything.
@@ -99,14 +95,14 @@ type UndoOptions struct {
 	// keys that have changed since the plan.
 	MaxSteps uint64
 	// Progress, if not nil, is called regularly while the server omits steps. It does so if MaxSteps
-	// is set or Step is nil, unless it runs an older release.
+	// is set or Step is nil.
 	Progress func(command.UndoProgress)
 }
 
 // Undo rolls back the keys under prefix, and returns the plan and a summary of the changes. It
 // blocks until it has finished, and has no timeout as long as the server responds to health checks.
 //
-// An undo of up to 1024 keys and 512 KiB is a single transaction. A larger one may be partly
+// An undo within the limits of a deploy is a single transaction. A larger one may be partly
 // applied when an error occurs. To finish it, call Undo again with o.Index set to the Index of the
 // returned plan.
 func (c *Client) Undo(ctx context.Context, prefix string, o UndoOptions) (plan command.UndoPlan, sum command.UndoSummary, err error) {
@@ -153,10 +149,6 @@ func (c *Client) Undo(ctx context.Context, prefix string, o UndoOptions) (plan c
 			}
 		}
 	})
-
-	if old := new(Error); o.selects() && errors.As(err, &old) && (old.Reason == command.ReasonNoSelection || old.Code == command.ErrSnapshotFile.Code) {
-		old.Message, old.Hint = "this node is too old to select changes by author or range", "upgrade the node, or use a node that has been upgraded"
-	}
 	return plan, sum, err
 }
 
@@ -168,8 +160,7 @@ func (o *UndoOptions) selects() bool {
 
 // asRange converts the Time, Revision or Change option to the equivalent range of changes. A
 // request that selects changes must not include the query parameters "at", "rev" or "change", or a
-// snapshot file. An older node would ignore the selection, act on those alone, and undo the changes
-// of all clients.
+// snapshot file.
 func (o UndoOptions) asRange() (UndoOptions, error) {
 	starts := 0
 	for _, given := range []bool{!o.Time.IsZero(), o.Revision > 0, o.Change > 0, o.FirstRevision > 0, !o.Since.IsZero()} {

@@ -20,14 +20,14 @@ import (
 // unchanged. Use [Once] to count exactly once even if a node fails.
 func (c *Client) Increment(ctx context.Context, key string, delta int64, opts ...WriteOption) (int64, Meta, error) {
 	rec, meta, err := c.update(ctx, TxnOp{Verb: command.VerbIncr, Key: key, Delta: delta}, write(opts))
-	if err != nil {
+	if hasFailed(err) {
 		return 0, meta, err
 	}
-	sum, err := strconv.ParseInt(string(rec.Value), 10, 64)
-	if err != nil {
-		return 0, meta, fmt.Errorf("%s sent an invalid counter: %w", meta.Address, err)
+	sum, invalid := strconv.ParseInt(string(rec.Value), 10, 64)
+	if invalid != nil {
+		return 0, meta, fmt.Errorf("%s sent an invalid counter: %w", meta.Address, invalid)
 	}
-	return sum, meta, nil
+	return sum, meta, err
 }
 
 // Renew restarts the TTL of key, and returns its record without the value. A renewal is not a change
@@ -40,8 +40,7 @@ func (c *Client) Renew(ctx context.Context, key string, opts ...WriteOption) (co
 	return c.update(ctx, TxnOp{Verb: command.VerbRenew, Key: key}, write(opts))
 }
 
-// update runs op as a transaction, which older nodes reject. They would ignore the equivalent
-// parameter of a put, and overwrite the key with an empty value.
+// update runs op as a transaction.
 func (c *Client) update(ctx context.Context, op TxnOp, o writeOptions) (command.Record, Meta, error) {
 	if strings.HasPrefix(op.Key, "/") {
 		return command.Record{}, Meta{}, leadingSlashError("key", op.Key)
@@ -51,34 +50,23 @@ func (c *Client) update(ctx context.Context, op TxnOp, o writeOptions) (command.
 		o.query.Del(name)
 	}
 	res, meta, err := c.txn(ctx, []TxnOp{op}, o)
-	switch rejected, _ := errors.AsType[*Error](err); {
-	case rejected != nil && rejected.Reason == command.ReasonUnknownField:
-		return command.Record{}, meta, tooOldForUpdates(rejected.Address, rejected.Status)
-	case err != nil:
+	switch {
+	case hasFailed(err):
 		return command.Record{}, meta, err
 	case !res.OK:
 		return command.Record{}, meta, updateError(meta, res.Errors[0].What)
 	case len(res.Records) != 1:
 		return command.Record{}, meta, errors.New(meta.Address + " sent no record")
 	}
-	return res.Records[0], meta, nil
+	return res.Records[0], meta, err
 }
 
 // updateError returns the error for the reason why an update has failed.
 func updateError(meta Meta, what string) error {
 	e := &Error{Address: meta.Address, Status: http.StatusConflict, Code: "bad_request", Message: what}
-	switch {
-	case meta.Index > 0: // the state machine has evaluated it
+	if meta.Index > 0 { // the state machine has evaluated it
 		known := command.TxnError{What: what}.Err()
 		e.Code, e.Hint, e.sentinel = known.Code, known.Hint, known
-	case strings.HasPrefix(what, "unknown KV operation"):
-		return tooOldForUpdates(e.Address, e.Status)
 	}
 	return e
-}
-
-// tooOldForUpdates returns the error for a node that has rejected the verb or a field of an update.
-func tooOldForUpdates(address string, status int) error {
-	old := command.ErrCommandLevel
-	return &Error{Address: address, Status: status, Code: old.Code, Hint: old.Hint, sentinel: old, Message: address + " does not support counters or TTLs"}
 }

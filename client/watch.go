@@ -77,7 +77,7 @@ func (c *Client) Watch(ctx context.Context, prefix string, start Start, fn func(
 		return leadingSlashError("prefix", prefix)
 	}
 	o := read(opts)
-	asFollower(&o)
+	asTracker(&o)
 	o.query.SetNonZero("from", start.From)
 	if start.Init {
 		o.query.Set("init", "")
@@ -89,7 +89,7 @@ func (c *Client) Watch(ctx context.Context, prefix string, start Start, fn func(
 	defer c.watches.leave(w.group)
 	w.publishedBefore = w.group.published.Load()
 	for {
-		if err := w.runAsFollower(ctx); err != errJoined {
+		if err := w.runAsTracker(ctx); err != errJoined {
 			return err
 		}
 		if err := w.followShared(ctx); err != nil {
@@ -98,10 +98,10 @@ func (c *Client) Watch(ctx context.Context, prefix string, start Start, fn func(
 	}
 }
 
-// runAsFollower calls run with a follower of its own.
-func (w *watcher) runAsFollower(ctx context.Context) error {
-	w.follower = w.c.newFollower(w.prefix, w.request.query)
-	defer w.follower.close()
+// runAsTracker calls run with a tracker of its own.
+func (w *watcher) runAsTracker(ctx context.Context) error {
+	w.tracker = w.c.newTracker(w.prefix, w.request.query)
+	defer w.tracker.close()
 	return w.run(ctx)
 }
 
@@ -134,7 +134,7 @@ func (w *watcher) run(ctx context.Context) error {
 		// A token that one login replaces is no problem to report.
 		lostBefore := lostToken
 		if lostToken = w.c.lostToken(err); !lostToken || lostBefore {
-			w.follower.failed(err)
+			w.tracker.failed(err)
 		}
 		if !backoff.Wait(ctx) {
 			return context.Cause(ctx)
@@ -158,7 +158,7 @@ type watcher struct {
 	events    int
 	ended     error // if not nil, the error that run returns
 
-	follower *follower
+	tracker *tracker
 	// onlyLists is set if the watcher lists the keys for a cache, which decides itself whether it can
 	// use the result.
 	onlyLists bool
@@ -201,7 +201,7 @@ func (w *watcher) follow(ctx context.Context, s server) error {
 		return otherSubsetError(s)
 	}
 
-	w.follower.awaited = 0
+	w.tracker.awaited = 0
 	dog.timer.Stop()
 	if w.leavesStale(ctx, meta) {
 		return nil
@@ -294,10 +294,10 @@ func (w *watcher) noteStaleness(m *Meta, comment string) bool {
 	return true
 }
 
-// noteReplay tells the follower whether the stream waits for an edge's replay. It reports whether that
+// noteReplay tells the tracker whether the stream waits for an edge's replay. It reports whether that
 // has changed, and calls for a check.
 func (w *watcher) noteReplay(r *eventReader) bool {
-	f := w.follower
+	f := w.tracker
 	waited := f.awaited > 0
 	f.awaited = 0
 	if r.replaying {
@@ -312,20 +312,20 @@ func (w *watcher) noteReplay(r *eventReader) bool {
 func (w *watcher) isCheckDue(since time.Duration, heartbeat bool) bool {
 	interval := checkInterval
 	switch {
-	case w.follower.stale: // An event suggests that the node has recovered.
+	case w.tracker.stale: // An event suggests that the node has recovered.
 		interval = time.Second
 	case heartbeat: // It may be slightly early.
 		interval /= 2
 	}
-	return since > interval && w.follower.needsProbes()
+	return since > interval && w.tracker.needsProbes()
 }
 
 // checkNode probes the stream's node. It returns an error if the node cannot serve the keys any more,
 // and sets w.ended if the client has moved to a fresher server.
 func (w *watcher) checkNode(ctx context.Context, s server) error {
-	meta, err := w.follower.probe(ctx, s)
+	meta, err := w.tracker.probe(ctx, s)
 	if err == nil {
-		if w.follower.awaited > 0 { // The probe describes only the node's current values.
+		if w.tracker.awaited > 0 { // The probe describes only the node's current values.
 			meta.Staleness, meta.StalenessKnown, meta.FreshAsOf = 0, false, time.Time{}
 		}
 		w.leavesStale(ctx, meta)
@@ -335,15 +335,15 @@ func (w *watcher) checkNode(ctx context.Context, s server) error {
 	return nil // The stream itself shows whether the node responds and accepts the token.
 }
 
-// leavesStale passes the state of the stream's node to the follower. If the client moves to a fresher
+// leavesStale passes the state of the stream's node to the tracker. If the client moves to a fresher
 // server, leavesStale sets w.ended and returns true.
 func (w *watcher) leavesStale(ctx context.Context, m Meta) bool {
-	if w.follower.leavesStale(ctx, m) {
+	if w.tracker.leavesStale(ctx, m) {
 		w.ended = errMoved
 		return true
 	}
 	if !w.onlyLists {
-		w.follower.succeeded(m)
+		w.tracker.succeeded(m)
 	}
 	return false
 }

@@ -76,7 +76,7 @@ type subscription struct {
 }
 
 // eventMark identifies a change. The time tells apart the changes of two histories that use the same
-// revisions, as after a rollback.
+// revisions, as after a disk revert.
 type eventMark struct {
 	id   string
 	time time.Time
@@ -150,7 +150,7 @@ func (g *watchGroup) startStream(ctx context.Context, w watcher) {
 	}
 	go func() {
 		defer close(s.done)
-		_ = w.runAsFollower(ctx) // Each subscriber gets the error from its own stream.
+		_ = w.runAsTracker(ctx) // Each subscriber gets the error from its own stream.
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		// Heartbeats may have moved this position past the last event, which may be compacted by now.

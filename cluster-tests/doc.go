@@ -13,7 +13,7 @@
 //	jepsen      every workload under every fault, and the search for planted bugs
 //	members     spares, learners, and members that move or rejoin
 //	monitoring  metrics, traces, alerts and dashboards
-//	recovery    backups, journals, snapshots, undo, disk rollback, site promotion
+//	recovery    backups, journals, snapshots, undo, disk revert, site promotion
 //	remotecopy  send, mirror and compare; migration from and to Consul and etcd
 //	security    TLS, ACLs, logins, lockouts, site policies
 //	upgrade     the data and the running clusters of earlier releases

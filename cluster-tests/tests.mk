@@ -93,10 +93,8 @@ jepsen: image-context ## run every workload under every fault on real processes 
 	if docker build -q --target prebuilt -t holdfast:jepsen -f Dockerfile bin/image; then export HOLDFAST_IMAGE=holdfast:jepsen; fi; \
 	$(TEST) -run '^TestJepsen$$' -timeout 0 -v ./cluster-tests/jepsen -runtime all -rounds 0 -hours $(HOURS) -report $(CURDIR)/bin/jepsen
 
-# The race detector of Go 1.26 can crash if two threads fire the timers of one testing/synctest bubble at once
-# (https://go.dev/issue/78156), so tests that may use virtual time get one CPU for each package. The detector
-# looks for missing synchronization, and does not need two accesses to be simultaneous. It is faster with
-# a small heap, so only the compiler gets LESS_GC.
+# Each package gets one CPU. The race detector looks for missing synchronization, and does not need two accesses
+# to be simultaneous. It is faster with a small heap, so only the compiler gets LESS_GC.
 RACE = CGO_ENABLED=1 $(LESS_GC) $(TEST) -exec 'env GOGC=100 GORACE=atexit_sleep_ms=0' -race -cpu 1 -parallel 2
 
 PART_OR_LONG = $(or $(PART),-timeout 4h)

@@ -48,7 +48,7 @@ type ACLSetting struct {
 	Flags map[string]ACLMode `json:",omitempty"`
 	// WasEnforced is set while Mode is empty, if the tokens are known to have been in use.
 	WasEnforced bool `json:",omitempty"`
-	// Unflagged is set if no voter's flags are as strict as Mode. The setting then needs LevelFleets,
+	// Unflagged is set if no voter's flags are as strict as Mode. The setting then needs ProtocolFleets,
 	// because an older version would follow only its flags.
 	Unflagged bool `json:",omitempty"`
 	// ChosenAt is a lower bound of the revision at which an operator last set the mode, or 0 if it only follows from flags.
@@ -125,7 +125,7 @@ func (s ACLSetting) WithFlags(members []Member, name string, flags ACLMode) ACLS
 	case s.Mode == "" && majority == ACLOff && s.WasEnforced:
 		next.Mode = ACLDeny
 	}
-	next.Unflagged = AllSupport(members, LevelFleets) && modes[0] != "" && next.Mode.Compare(strictest) > 0
+	next.Unflagged = modes[0] != "" && next.Mode.Compare(strictest) > 0
 	return next
 }
 

@@ -3,9 +3,9 @@ package command
 import "testing"
 
 func TestACLSetting_WithFlags(t *testing.T) {
-	members := []Member{{Name: "e1", Role: RoleLearner, Level: Level}}
+	members := []Member{{Name: "e1", Role: RoleLearner, Level: Protocol}}
 	for _, name := range []string{"n1", "n2", "n3"} {
-		members = append(members, Member{Name: name, Role: RoleVoter, Level: Level})
+		members = append(members, Member{Name: name, Role: RoleVoter, Level: Protocol})
 	}
 	type flags = map[string]ACLMode
 	for _, tt := range []struct {

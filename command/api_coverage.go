@@ -182,10 +182,10 @@ func (i *Interval) endsAt(t time.Time) bool {
 	return (t.Equal(i.Last.Time) && !i.Until.IsZero()) || (t.After(i.Last.Time) && t.Before(i.Until))
 }
 
-// rivals finds further candidates for the state at time t after a rollback. Each of the given
+// rivals finds further candidates for the state at time t after a disk revert. Each of the given
 // choices claims that nothing changed during some period. If another interval began by t and made
 // its last change within that period, its final state is a candidate too. This happens because the
-// timeline created by a rollback looks idle for the whole time in which the old timeline was in
+// timeline created by a disk revert looks idle for the whole time in which the old timeline was in
 // use.
 func (c Coverage) rivals(t time.Time, choices []choice) (rivals []choice) {
 	for i := range c {

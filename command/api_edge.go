@@ -61,14 +61,14 @@ func ReadEdge(v View, name string) (r EdgeRecord, err error) {
 // The states of an edge.
 const (
 	// EdgeLevel means that the edge is connected and has caught up.
-	EdgeLevel = "level"
+	EdgeLevel = ReplicaCaughtUp
 	// EdgeCatchingUp means that the edge is connected, and is fetching changes or its subset.
-	EdgeCatchingUp = "catching-up"
+	EdgeCatchingUp = ReplicaCatchingUp
 	// EdgePaused means that the edge is connected, but an operator has paused its replication.
-	EdgePaused = "paused"
+	EdgePaused = ReplicaPaused
 	// EdgeUnreachable means that no member has a connection from the edge, directly or through
 	// other edges.
-	EdgeUnreachable = "unreachable"
+	EdgeUnreachable = ReplicaUnreachable
 )
 
 // EdgeReport is what a member knows about an edge that it feeds or has fed, directly or through
@@ -96,7 +96,7 @@ type EdgeReport struct {
 	// Level is the edge's protocol version. It is 0 for an edge below version 10 that only older nodes
 	// have seen, or that no member has heard from since its own start.
 	Level uint32 `json:",omitempty"`
-	// Older is set if the edge, or a relay that feeds it, was below LevelFleets when it was last connected.
+	// Older is set if the edge, or a relay that feeds it, was below ProtocolFleets when it was last connected.
 	Older bool `json:",omitempty"`
 	// TLS is set if the edge's last link is known to have used TLS.
 	TLS bool `json:",omitempty"`

@@ -170,6 +170,9 @@ type BulkChange struct {
 	Pruned int `json:",omitzero"`
 	// Source is the origin of the new values, or nil if it is unknown.
 	Source *BulkSource `json:",omitzero"`
+	// Renamed lists again those keys whose values had other names than Source implies, in groups with their own Prefix
+	// and Source. Only their effects of the kind expose count. A group's own Renamed is not read.
+	Renamed []BulkChange `json:",omitzero"`
 }
 
 // BulkKey is a key that a BulkChange writes or deletes.
@@ -202,8 +205,8 @@ type Safeguards struct {
 	Enforced bool
 }
 
-// ReadSafeguards returns the cluster's Safeguards.
+// ReadSafeguards returns the cluster's Safeguards. They are enforced unless an operator has chosen otherwise.
 func ReadSafeguards(r SettingsReader) (Safeguards, error) {
-	s, _, err := ReadJSONSetting[Safeguards](r, SettingSafeguards)
-	return s, err
+	chosen, _, err := ReadJSONSetting[*Safeguards](r, SettingSafeguards)
+	return Safeguards{Enforced: chosen == nil || chosen.Enforced}, err
 }

@@ -184,8 +184,6 @@ type Job struct {
 	Unvalidated bool `json:",omitempty"`
 	// Clusters identifies the source and then each target, as they were when the job was created.
 	Clusters []string `json:",omitempty"`
-	// Ended is set for a job that the cluster only remembers.
-	Ended bool `json:",omitempty"`
 	JobProgress
 }
 
@@ -312,18 +310,6 @@ func (s *JobSpec) Sends(key string) bool {
 // LeavesOut reports whether Except keeps the job from copying the source's key.
 func (s *JobSpec) LeavesOut(key string) bool {
 	return strings.HasPrefix(key, s.From.Prefix) && !s.Sends(key)
-}
-
-// CopyHistory describes the jobs that have copied keys to or from a prefix.
-type CopyHistory struct {
-	// Jobs has no addresses and no progress, and is narrowed to the prefix.
-	Jobs []Job
-	// Recovered is set if the cluster was rebuilt, rolled back or promoted, and may have lost jobs and writes.
-	Recovered bool
-	// RecoveredAt is the time of the last such recovery or restore, or else of the cluster's creation.
-	// RecoveredIndex is the first revision after it.
-	RecoveredAt    time.Time `json:",omitzero"`
-	RecoveredIndex uint64    `json:",omitempty"`
 }
 
 // Overwrites reports whether the job may replace or delete keys at its targets.

@@ -16,6 +16,9 @@ type PointInTime struct {
 	Stamp Stamp     `json:",omitempty"`
 }
 
+// Moment is another name for PointInTime, and the name of the field in the structs that embed one.
+type Moment = PointInTime
+
 // Brief returns a copy of m with only the epoch, the revision and the time. Only journals need the
 // other fields.
 func (m PointInTime) Brief() PointInTime {
@@ -90,7 +93,7 @@ const BackupJournal = "backup"
 type JournalAck struct {
 	// Location describes where the files are, for display.
 	Location string
-	// Level is the protocol version of the writer. Writers and members below LevelFleets omit it.
+	// Level is the protocol version of the writer. Writers and members below ProtocolFleets omit it.
 	Level uint32 `json:",omitempty"`
 	// Token is the accessor ID of the writer's token, unless that comes from a login. The node sets it.
 	Token string `json:",omitempty"`
@@ -112,6 +115,14 @@ type JournalAck struct {
 	// the leader ignores the other fields, except Coverage.
 	Abandoned *Witness `json:",omitempty"`
 }
+
+// The values of Journal.State.
+const (
+	JournalCaughtUp = "level"
+	JournalBehind   = "behind"
+	JournalFailing  = "failing"
+	JournalSilent   = "silent"
+)
 
 // Journal is the leader's view of a journal.
 type Journal struct {
@@ -206,7 +217,7 @@ type Backup struct {
 	RequiredIndex uint64 `json:",omitempty"`
 	// Losses lists the losses that no operator has acknowledged yet.
 	Losses []Loss `json:",omitempty"`
-	// Unrecovered lists the writes that the cluster has lost in a rollback or a site promotion, and that the
+	// Unrecovered lists the writes that the cluster has lost in a disk revert or a site promotion, and that the
 	// backup or a journal has. Each interval may begin before the first lost write.
 	Unrecovered []Loss `json:",omitempty"`
 	// UnrecordedMoves lists the earlier locations that do not record yet that the backup was moved or turned off.

@@ -84,7 +84,7 @@ const barrierFlags = 1<<64 - 1
 
 // JournalBarrier returns a command that waits like a write of all keys under prefix at the given revision.
 // A client that skips writes needs it, because the equal contents may come from a write that is not journaled.
-// It has the form of a check, so that it is authorized and forwarded like one, but members at LevelFleets
+// It has the form of a check, so that it is authorized and forwarded like one, but members at ProtocolFleets
 // never append it to the log.
 func JournalBarrier(prefix string, revision uint64) Command {
 	op := TxnOp{Verb: VerbCheckIndex, Key: prefix, Index: revision, Flags: barrierFlags}

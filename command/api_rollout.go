@@ -28,8 +28,8 @@ type RolloutSpec struct {
 	Force bool `json:",omitempty"`
 }
 
-// LevelRolloutTolerance is the lowest protocol version that supports Exclude and MaxFailures.
-const LevelRolloutTolerance = 9
+// ProtocolRolloutTolerance is the lowest protocol version that supports Exclude and MaxFailures.
+const ProtocolRolloutTolerance = 9
 
 // PinLabel is the label that pins a site. All rollouts skip the site, except the one whose ID is the label's value.
 const PinLabel = "rollout.pin"

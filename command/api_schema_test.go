@@ -8,7 +8,8 @@ import (
 
 // notValues lists the fields of commands whose bytes need no validation. Any other byte slice counts as
 // the value of a user's key, so a new one must either reach ValidatedOps or be added here.
-var notValues = []string{"SettingPut.Value", "SettingChange.Value", "Stage.Data", "RolloutStep.Keys", "SessionCreate.Session", "RemoteCopy.Expect", "RemoteCopy.Cursor"}
+var notValues = []string{"SettingPut.Value", "SettingChange.Value", "Stage.Data", "RolloutStep.Keys", "SessionCreate.Session", "Lock.Create",
+	"RemoteCopy.Expect", "RemoteCopy.Cursor"}
 
 // fillValues gives each list in v one element and each value a content, and returns the number of values.
 func fillValues(v reflect.Value) (n int) {

@@ -27,6 +27,8 @@ type Hello struct {
 	Applied uint64 `json:"applied"`
 	// Expects is set by an edge to the ID of the member that its replica lists at the dialed address.
 	Expects string `json:"expects,omitempty"`
+	// Level is the node's protocol version. Some nodes of version 10, and all earlier ones, leave it out.
+	Level uint32 `json:"level,omitempty"`
 	// Leads is true if the node is the leader of its cluster.
 	Leads bool `json:"leads,omitempty"`
 	// TLS is true if the node has a certificate. It then uses plaintext only with peers that have
@@ -115,6 +117,26 @@ type Lag struct {
 	Stalled float64 `json:",omitempty"`
 }
 
+// The states of a replica, as in ReplicaStatus.Status, Replica.Status and Server.State.
+const (
+	ReplicaCaughtUp   = "level"
+	ReplicaCatchingUp = "catching-up"
+	ReplicaPaused     = "paused"
+	ReplicaDiverged   = "diverged"
+	ReplicaStalled    = "stalled" // its disk does not respond
+	ReplicaFailed     = "failed"
+
+	// Only the node itself reports these.
+	ReplicaStarting = "starting"
+	ReplicaCutOff   = "cut-off"
+	ReplicaDamaged  = "damaged"
+	ReplicaFenced   = "fenced" // another site was promoted to home site
+
+	// Only other nodes report these.
+	ReplicaUnreachable = "unreachable"
+	ReplicaUnknown     = "unknown"
+)
+
 // ReplicaStatus is a node's own report on its replica, as /v1/replica/status returns it.
 type ReplicaStatus struct {
 	// Running is true if the replica follows the leader whenever the leader is reachable. It is
@@ -157,7 +179,7 @@ type ReplicaStatus struct {
 	// Safeguards says for each flag that protects a member's ports whether it is set. It is nil for
 	// edges and earlier versions.
 	Safeguards map[string]bool `json:",omitempty"`
-	// Rival is set if this member has met a follower of a second home site in the last 90 seconds.
+	// Rival is set if this member has met a node of a second home site in the last 90 seconds.
 	Rival *Rival `json:",omitempty"`
 	// ForeignNodes lists the nodes of other clusters that this member has rejected in the last 90 seconds.
 	ForeignNodes []ForeignNode `json:",omitempty"`

@@ -34,7 +34,7 @@ type UndoPlan struct {
 	Index uint64
 	// Warning is set if Index has left history, so that the undo may recreate keys that were deleted after it.
 	Warning string `json:",omitempty"`
-	// Lost is set if the snapshot file is from a timeline that the cluster has lost in a rollback or a site promotion.
+	// Lost is set if the snapshot file is from a timeline that the cluster has lost in a disk revert or a site promotion.
 	Lost bool `json:",omitempty"`
 	// PausesLocks is set if the snapshot file shows holders that the cluster does not know, so that the restore pauses locks.
 	PausesLocks bool `json:",omitempty"`

@@ -12,6 +12,7 @@ import (
 	"time"
 	"unicode"
 	"unicode/utf8"
+	"uuid"
 
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
@@ -110,7 +111,7 @@ func (a *Author) Encode() []byte {
 
 // WithWritten sets the Written field in an encoded author, which may be nil, and returns the new
 // encoding. The time is in nanoseconds since 1970. If it is zero, the author is returned unchanged.
-// Otherwise it loses its purpose, as it does below LevelPurposes, unless keepPurpose is set.
+// Otherwise it loses its purpose, as it does below ProtocolPurposes, unless keepPurpose is set.
 func WithWritten(author []byte, written int64, keepPurpose bool) []byte {
 	if written == 0 {
 		return author
@@ -144,6 +145,13 @@ func DecodeAuthor(b []byte) *Author {
 
 // UUID is a 16-byte identifier. The zero value means that there is no identifier.
 type UUID [16]byte
+
+// OfVersion returns id with the bits that mark a UUID of the given version.
+func (id UUID) OfVersion(version byte) UUID {
+	id[6] = id[6]&0x0f | version<<4
+	id[8] = id[8]&0x3f | 0x80
+	return id
+}
 
 // workloadOffset is the index at which the accessor ID of a login token begins to identify its workload.
 const workloadOffset = 10
@@ -185,12 +193,5 @@ func (id UUID) String() string {
 	if id == (UUID{}) {
 		return ""
 	}
-	text := make([]byte, 0, 36)
-	for i, part := range [...][]byte{id[:4], id[4:6], id[6:8], id[8:10], id[10:]} {
-		if i > 0 {
-			text = append(text, '-')
-		}
-		text = hex.AppendEncode(text, part)
-	}
-	return string(text)
+	return uuid.UUID(id).String()
 }

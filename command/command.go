@@ -2,49 +2,58 @@ package command
 
 import "time"
 
-// Level is the highest protocol version that this build supports. That is the version of
+// Protocol is the highest protocol version that this build supports. That is the version of
 // the log's command set. It increases by one whenever a new kind of command is added, or a field
 // that changes what a command does.
 //
-// The level of a cluster is the lowest level of its members. The cluster rejects a joining node
-// with a lower level, and no node proposes a command that needs a higher one.
-const Level = 10
+// A cluster uses the lowest version of its members. The cluster rejects a joining node
+// with a lower version, and no node proposes a command that needs a higher one.
+const Protocol = 11
 
-// LevelPurposes is the lowest protocol version that supports RemoteCopy.KeepsPurpose.
-const LevelPurposes = 10
+// MinProtocol is the lowest protocol version of a member that this build works with. The data of
+// earlier versions still opens, so such a cluster upgrades by stopping all of its members first.
+const MinProtocol = 10
 
-// LevelLockRules is the lowest protocol version at which only the sessions that use [Lock] keep a lock whose key
+// TooOld returns the refusal of a member whose protocol version is below MinProtocol.
+func TooOld(name string, protocol uint32) error {
+	return ErrCommandLevel.With("%s runs protocol version %d, but this release works only with %d or later; "+
+		"upgrade it, which keeps its data; if a voter is that old, stop all members first", name, protocol, MinProtocol)
+}
+
+// ProtocolDeploys is the lowest protocol version that supports Deploy and Lock.Create.
+const ProtocolDeploys = 11
+
+// ProtocolPurposes is the lowest protocol version that supports RemoteCopy.KeepsPurpose.
+const ProtocolPurposes = 10
+
+// ProtocolLockRules is the lowest protocol version at which only the sessions that use [Lock] keep a lock whose key
 // is deleted, and that supports SessionDestroy.OnlyQueued.
-const LevelLockRules = 9
+const ProtocolLockRules = 9
 
-// LevelFleets is the lowest protocol version that supports the settings for large numbers of sites:
+// ProtocolFleets is the lowest protocol version that supports the settings for large numbers of sites:
 // labels, site patterns and placeholders in tokens and quotas, and limits on the history of edges.
-const LevelFleets = 8
+const ProtocolFleets = 8
 
-// LevelExpiry is the lowest protocol version that supports keys with a TTL, and counters.
-const LevelExpiry = 7
+// ProtocolExpiry is the lowest protocol version that supports keys with a TTL, and counters.
+const ProtocolExpiry = 7
 
-// LevelLogins is the lowest protocol version that supports auth methods and the tokens that they create.
-const LevelLogins = 7
+// ProtocolLogins is the lowest protocol version that supports auth methods and the tokens that they create.
+const ProtocolLogins = 7
 
-// LevelQueues is the lowest protocol version that supports the queues of locks.
-const LevelQueues = 6
+// ProtocolQueues is the lowest protocol version that supports the queues of locks.
+const ProtocolQueues = 6
 
-// LevelEdges is the lowest protocol version that supports edges and the subsets of sites.
-const LevelEdges = 5
+// ProtocolEdges is the lowest protocol version that supports edges and the subsets of sites.
+const ProtocolEdges = 5
 
-// LevelSites is the lowest protocol version at which the leader enforces restrictions on remote sites.
-const LevelSites = 4
+// ProtocolSites is the lowest protocol version at which the leader enforces restrictions on remote sites.
+const ProtocolSites = 4
 
-// LevelTokens is the lowest protocol version that supports SettingsChange and commands with an Author.
-const LevelTokens = 3
+// ProtocolTokens is the lowest protocol version that supports SettingsChange and commands with an Author.
+const ProtocolTokens = 3
 
-// LevelTraces is the lowest protocol version at which members accept trace contexts with forwarded
-// writes.
-const LevelTraces = 3
-
-// LevelFirstRelease is the protocol version of the first release.
-const LevelFirstRelease = LevelTokens - 1
+// ProtocolFirstRelease is the protocol version of the first release.
+const ProtocolFirstRelease = ProtocolTokens - 1
 
 // Size limits that all nodes agree on. They are checked before a command is proposed, never in the
 // state machine.
@@ -104,6 +113,8 @@ const (
 	KindRolloutStep         Kind = 31
 	// KindSessionRevokeQueued was added in protocol version 9.
 	KindSessionRevokeQueued Kind = 32
+	// KindDeploy was added in protocol version 11.
+	KindDeploy Kind = 33
 )
 
 // Command is one write in the Raft log. It holds everything that is needed to apply it, so that all

@@ -139,17 +139,17 @@ func decode(kind Kind, b []byte) (c Command, rest []byte, err error) {
 		body.json(v)
 		c = v
 	case KindLock:
-		v := &Lock{Keep: body.Byte() == 1, Wait: body.Byte() == 1, Key: body.string(), Session: body.string(), Value: body.Bytes()}
-		if o := body.Left; len(o) == 1 && o[0] != 0 && o[0] <= lockResume|lockAttended {
-			v.Resume, v.Attended, body.Left = o[0]&lockResume != 0, o[0]&lockAttended != 0, nil
-		}
-		c = v
+		c = decodeLock(&body)
 	case KindUnlock:
 		c = &Unlock{Key: body.string(), Session: body.string()}
 	case KindWithdraw:
 		c = &Withdraw{Mode: WithdrawMode(body.Byte()), Key: body.string(), Session: body.string()}
 	case KindRolloutStep:
 		if c, err = decodeRolloutStep(&body); err != nil {
+			return nil, nil, err
+		}
+	case KindDeploy:
+		if c, err = decodeDeploy(&body); err != nil {
 			return nil, nil, err
 		}
 	case KindPurge:

@@ -35,6 +35,7 @@ var everyCommand = []Command{
 	&SessionDestroy{ID: "s", Expired: true},
 	&Lock{Key: "a", Session: "s", Value: []byte("v"), Wait: true},
 	&Lock{Key: "a", Session: "s", Value: []byte{}, Keep: true},
+	&Lock{Key: "a", Session: "s", Value: []byte("v"), Create: &Session{ID: "s", TTL: "10s", Behavior: BehaviorRelease}},
 	&Lock{Key: "a", Session: "s", Value: []byte("v"), Wait: true, Resume: true, Attended: true},
 	&Withdraw{Key: "a", Session: "s", Mode: WithdrawWaiter},
 	&Unlock{Key: "a", Session: "s"},
@@ -44,6 +45,10 @@ var everyCommand = []Command{
 	&RolloutStep{
 		Planned: 9, Record: "r", Keys: Txn{Ops: []TxnOp{{Verb: VerbSet, Key: "a", Value: []byte("v")}}},
 		Settings: SettingsChange{Changes: []SettingChange{{Name: "s", Value: []byte("{}")}}},
+	},
+	&Deploy{
+		Prefix: "a/", Keys: Txn{Ops: []TxnOp{{Verb: VerbSet, Key: "a/b", Value: []byte("v")}, {Verb: VerbDelete, Key: "a/c", Value: []byte{}}}},
+		If: &PrefixCondition{Revision: 9, Ignore: []string{"b/", "c/", "/"}, Count: 3, Counted: true},
 	},
 	&Put{Key: "a", Value: []byte("v"), TTL: time.Minute},
 	&Txn{Ops: []TxnOp{{Verb: VerbRenew, Key: "a", Value: []byte{}, TTL: MaxTTL}}},
@@ -62,12 +67,12 @@ var everyCommand = []Command{
 	&SettingPut{Name: "autopilot", Value: []byte("{}"), CAS: true, Index: 1 << 40},
 	&SettingsChange{Changes: []SettingChange{{Name: "a", Value: []byte("{}"), CAS: true}, {Name: "b", Value: []byte{}, Delete: true, Index: 9}}},
 	&RemoteCopy{Mirror: "m", Expect: []byte("1"), Cursor: []byte("2"), Writes: []CopiedWrite{
-		{KV: KV{Key: "a", Value: []byte("v"), Flags: 7}, Revision: 9, Written: -1}, {KV: KV{Key: "b", Value: []byte{}}, Delete: true},
-		{KV: KV{Key: "c", Value: []byte{}}, Touch: true, Revision: 3},
+		{Key: "a", Value: []byte("v"), Flags: 7, Revision: 9, Written: -1}, {Key: "b", Value: []byte{}, Delete: true},
+		{Key: "c", Value: []byte{}, Touch: true, Revision: 3},
 	}},
-	&RemoteCopy{Expect: []byte{}, Cursor: []byte{}, Writes: []CopiedWrite{{KV: KV{Key: "a", Value: []byte("v")}, Revision: 1}}},
-	&RemoteCopy{Expect: []byte{}, Cursor: []byte{}, Writes: []CopiedWrite{{KV: KV{Key: "a", Value: []byte("v")}, Revision: 1, Written: 5}}, KeepsPurpose: true},
-	&RemoteCopy{Expect: []byte{}, Cursor: []byte{}, Writes: []CopiedWrite{{KV: KV{Key: "a", Value: []byte{}}, TTL: time.Hour, Touch: true}}},
+	&RemoteCopy{Expect: []byte{}, Cursor: []byte{}, Writes: []CopiedWrite{{Key: "a", Value: []byte("v"), Revision: 1}}},
+	&RemoteCopy{Expect: []byte{}, Cursor: []byte{}, Writes: []CopiedWrite{{Key: "a", Value: []byte("v"), Revision: 1, Written: 5}}, KeepsPurpose: true},
+	&RemoteCopy{Expect: []byte{}, Cursor: []byte{}, Writes: []CopiedWrite{{Key: "a", Value: []byte{}, TTL: time.Hour, Touch: true}}},
 	&MirrorSet{Mirror: Mirror{ID: "m", Scope: Scope{Prefix: "a/", Except: []string{"b/"}}, Forward: true}, Release: true},
 	&Stage{ID: "a", Piece: 7, Data: []byte("piece")},
 	&Restore{ID: "a", Pieces: 8, SHA256: [32]byte{3, 31: 4}},
@@ -158,6 +163,7 @@ func TestValidate_RejectsInvalidCommands(t *testing.T) {
 		&SessionCreate{}, &SessionCreate{Session: Session{ID: "a/b"}}, &SessionCreate{Session: Session{ID: long}}, &SessionCreate{Session: Session{ID: "s", ServiceChecks: json.RawMessage("{")}},
 		&Once{Key: "k"}, &Once{Command: &Term{}}, &Once{Key: long, Command: &Term{}}, &Once{Key: "k", Command: &Put{}}, &Once{Key: "k", Command: &Once{Key: "k", Command: &Term{}}},
 		&RemoteCopy{Writes: []CopiedWrite{{}}}, &MirrorSet{}, &MirrorSet{Mirror: Mirror{ID: "m", Scope: Scope{Except: []string{""}}}},
+		&Deploy{Prefix: "a/", Keys: Txn{Ops: []TxnOp{{Verb: VerbSet, Key: "b"}}}}, &Deploy{Keys: Txn{Ops: []TxnOp{{Verb: VerbLock, Key: "b"}}}}, &Deploy{Prefix: "\x00"},
 		&SettingPut{}, &SettingsChange{Changes: []SettingChange{{}}}, &SettingsChange{Changes: []SettingChange{{Name: "a"}, {Name: "a"}}}, &Stage{}, &Restore{ID: long},
 	} {
 		if err := Validate(c); !errors.Is(err, ErrInvalidCommand) {

@@ -132,6 +132,10 @@ var (
 	// have not confirmed it in time.
 	ErrNotJournaled = sentinel("not_journaled", ClassFailed, "the write is committed, but not journaled",
 		"check the journals with holdfast backup journals; to write without them, run holdfast backup require PREFIX --remove")
+	// ErrAwaitTimeout means that a write was committed, but that the sites or journals for which its request
+	// waited have not confirmed it in time.
+	ErrAwaitTimeout = sentinel("await_timeout", ClassFailed, "the write is committed, but not confirmed",
+		"check the sites with holdfast nodes and the journals with holdfast backup journals, or allow a longer wait")
 	// ErrLockUnconfirmed means that an earlier attempt of a transaction was committed, but that a lock which it
 	// acquired has since been lost, or is in doubt after a recovery.
 	ErrLockUnconfirmed = sentinel("lock_unconfirmed", ClassFailed, "the transaction is committed, but its lock may no longer be held",
@@ -292,7 +296,7 @@ var (
 	// ErrNotHome means that a voter was started outside the home site.
 	ErrNotHome = sentinel("not_home", ClassMisconfigured, "voters must be in the home site", "start the node with --role learner and without --home")
 	// ErrCommandLevel means that the node's protocol version is lower than the cluster needs. See
-	// Level.
+	// Protocol.
 	ErrCommandLevel = sentinel("command_level", ClassExcluded, "node is too old for this cluster", "upgrade Holdfast on that node")
 	// ErrWentBack means that the node's data directory is older than the state that its peers have
 	// seen it in, for example because it was restored from a disk image.
@@ -343,9 +347,8 @@ type wireError struct {
 
 // EncodeError encodes err for another node. An error without a code is sent as its text.
 func EncodeError(err error) []byte {
-	var e *Error
 	w := wireError{Detail: err.Error()}
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*Error](err); ok {
 		w = wireError{Code: e.Code, Detail: e.Detail, Reason: e.Reason}
 	}
 	return bytesutil.MustJSON(w)

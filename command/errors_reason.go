@@ -8,7 +8,7 @@ type Reason string
 
 // The reasons of errors.
 const (
-	ReasonLocksUndecided  Reason = "locks_undecided"  // the leader has yet to hear the witnesses of a possible rollback
+	ReasonLocksUndecided  Reason = "locks_undecided"  // the leader has yet to hear the witnesses of a possible disk revert
 	ReasonLocksPaused     Reason = "locks_paused"     // locks are paused after a recovery
 	ReasonOverShare       Reason = "over_share"       // the token has used up its share of a resource
 	ReasonHourlyQuota     Reason = "hourly_quota"     // a quota on the bytes per hour is used up
@@ -30,14 +30,7 @@ const (
 
 // The reasons that show that a node is too old for a request. Only [ReleasedReason] returns them.
 const (
-	ReasonUnknownMethod     Reason = "unknown_method"
-	ReasonNoEdges           Reason = "no_edges"
-	ReasonUnknownField      Reason = "unknown_field"
-	ReasonUnsupportedCAS    Reason = "unsupported_cas"
-	ReasonUnsupportedDryRun Reason = "unsupported_dry_run"
-	ReasonNoSelection       Reason = "no_selection"
-	ReasonModeWithoutSend   Reason = "mode_without_send"
-	ReasonTooManyTargets    Reason = "too_many_targets"
+	ReasonUnknownMethod Reason = "unknown_method"
 )
 
 // The reasons of a [TxnError].
@@ -46,7 +39,7 @@ const (
 	ReasonInvalidSession Reason = "invalid_session"
 )
 
-// The reasons of a [KeyResult]. Their texts in frozen_texts.go say what they mean.
+// The reasons of a [KeyResult]. Their texts in matched_texts.go say what they mean.
 const (
 	ReasonWouldRevertOwner     Reason = "would_revert_owner"
 	ReasonWouldDeleteUncovered Reason = "would_delete_uncovered"

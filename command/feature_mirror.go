@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// LevelMirrors is the lowest protocol version that supports RemoteCopy and MirrorSet.
-const LevelMirrors = 3
+// ProtocolMirrors is the lowest protocol version that supports RemoteCopy and MirrorSet.
+const ProtocolMirrors = 3
 
 // MaxMirrors is the maximum number of mirrors with the same target cluster. Each write is checked
 // against all of them.
@@ -24,7 +24,7 @@ type Mirror struct {
 	// Forward makes nodes forward unconditional puts and deletes to the owner instead of rejecting
 	// them.
 	Forward bool `json:",omitempty"`
-	// Copy is maintained by the target, once all of its members support LevelFleets.
+	// Copy is maintained by the target, once all of its members support ProtocolFleets.
 	Copy MirrorCopy `json:",omitzero"`
 }
 
@@ -79,7 +79,7 @@ func DecodeMirrors(setting []byte) (mirrors []Mirror, err error) {
 type MirrorSet struct {
 	Mirror  Mirror
 	Release bool
-	// PauseLocks makes the pause of locks that follows a release last until an operator ends it. Only the leader reads it.
+	// PauseLocks accompanies every release, because a leader of protocol version 10 otherwise lets the pause of locks end by itself.
 	PauseLocks bool `json:",omitempty"`
 }
 

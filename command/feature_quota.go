@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast-db/holdfast/command/siterules"
 )
 
-// LevelQuotas is the lowest protocol version that supports quotas, and the rate limits of tokens.
-const LevelQuotas = 7
+// ProtocolQuotas is the lowest protocol version that supports quotas, and the rate limits of tokens.
+const ProtocolQuotas = 7
 
 // MaxQuotas is the maximum number of quotas. The state machine enforces it, so changing it needs a
 // new protocol version.
@@ -22,7 +22,7 @@ type QuotaLimits struct {
 	// MaxBytes limits the total size of the keys and their current values.
 	MaxBytes uint64
 	// MaxBytesPerHour limits the size of the keys and values that are written within an hour. The leader
-	// enforces it, and it needs LevelFleets.
+	// enforces it, and it needs ProtocolFleets.
 	MaxBytesPerHour uint64 `json:",omitempty"`
 }
 

@@ -22,14 +22,14 @@ type RemoteCopy struct {
 	Expect, Cursor []byte
 	Writes         []CopiedWrite
 	// KeepsPurpose records the author's purpose also with the writes that have a Written time. It needs
-	// LevelPurposes, and earlier versions cannot decode it.
+	// ProtocolPurposes, and earlier versions cannot decode it.
 	KeepsPurpose bool
 }
 
 // CopiedWrite sets, deletes or touches one key.
 type CopiedWrite struct {
 	KV
-	// TTL is the key's TTL, which starts with the write. It needs LevelFleets. A touch starts it again
+	// TTL is the key's TTL, which starts with the write. It needs ProtocolFleets. A touch starts it again
 	// if the key has that TTL. The keys of a mirror do not expire before the mirror is released.
 	TTL    time.Duration
 	Delete bool
@@ -123,7 +123,7 @@ func decodeRemoteCopy(body *reader) *RemoteCopy {
 		}
 		c.Writes = append(c.Writes, CopiedWrite{
 			TTL: ttl, Delete: action == copyDelete, Touch: action == copyTouch, Revision: body.Uvarint(), Written: body.Varint(),
-			KV: KV{Flags: body.Uvarint(), Key: body.string(), Value: body.Bytes()},
+			Flags: body.Uvarint(), Key: body.string(), Value: body.Bytes(),
 		})
 	}
 	c.KeepsPurpose = len(body.Left) > 0

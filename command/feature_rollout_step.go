@@ -33,7 +33,8 @@ func (c *RolloutStep) withRoot(root string) Command {
 }
 
 func (c *RolloutStep) traits() Traits {
-	t := Traits{Right: RightLeader, Growth: c.Keys.traits().Growth, Level: max(LevelFleets, levelOfChanges(c.Settings.Changes)), Settings: c.Settings.Changes}
+	protocol := max(ProtocolFleets, protocolOfChanges(c.Settings.Changes))
+	t := Traits{Right: RightLeader, Growth: c.Keys.traits().Growth, Protocol: protocol, Settings: c.Settings.Changes}
 	if c.Restores {
 		t.Growth = min(t.Growth, GrowsDisk)
 	}

@@ -171,6 +171,10 @@ func (c *RemoteCopy) withRoot(root string) Command {
 func (c *Lock) withRoot(root string) Command {
 	full := *c
 	full.Key = root + c.Key
+	if c.Create != nil {
+		full.Create = new(*c.Create)
+		full.Create.Root = root
+	}
 	return &full
 }
 
@@ -223,3 +227,14 @@ func (c *AdvanceLocks) withRoot(string) Command        { return c }
 func (c *QuotaSet) withRoot(string) Command            { return c }
 func (c *Stage) withRoot(string) Command               { return c }
 func (c *Restore) withRoot(string) Command             { return c }
+
+// Folders yields the empty prefix, and then each prefix of key that ends with a slash, shortest first.
+func Folders(key string) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for end := range len(key) + 1 {
+			if (end == 0 || key[end-1] == '/') && !yield(key[:end]) {
+				return
+			}
+		}
+	}
+}

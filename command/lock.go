@@ -1,6 +1,9 @@
 package command
 
 import (
+	"crypto/sha256"
+	"encoding/hex"
+	"math"
 	"time"
 
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
@@ -23,21 +26,41 @@ type Lock struct {
 	Keep  bool
 	Wait  bool
 	// Resume marks a repetition within one request. It fails with ErrKeyNotFound if the session has
-	// neither the lock nor a place in the queue. It requires LevelFleets.
+	// neither the lock nor a place in the queue. It requires ProtocolFleets.
 	Resume bool
 	// Attended promises that the node withdraws a fresh waiter before it reports false, and honors
-	// Result.NeedsJournal. It requires LevelFleets. Once the cluster has used that level, any other waiter, such as
+	// Result.NeedsJournal. It requires ProtocolFleets. Once the cluster has used that protocol version, any other waiter, such as
 	// that of an older edge, is never fresh.
 	Attended bool
+	// Create, if not nil, is the session with the ID Session, which the command creates in the same revision, whether or
+	// not it gets the lock. The command fails with ErrInvalidSession if the session exists or was withdrawn; see
+	// UnlockEarly. After any error, nothing has changed. Create requires ProtocolDeploys, and excludes Wait.
+	Create *Session
 }
 
-// The bits of the optional last byte of an encoded Lock.
-const lockResume, lockAttended = 1, 2
+// The bits of the optional byte after the value of an encoded Lock. The session to create follows that byte, as JSON.
+const lockResume, lockAttended, lockCreates = 1, 2, 4
 
 // Unlock atomically releases the lock on Key without a lock-delay, passes it to the next waiter, and
 // destroys Session, which thereby leaves all queues. The key keeps its value and flags. Result.OK
 // reports whether the session held the lock. The session is destroyed in either case.
 type Unlock struct{ Key, Session string }
+
+// earlyUnlockRetention is how long after an early Unlock a delayed Lock cannot create its session.
+const earlyUnlockRetention = 10 * time.Minute
+
+// UnlockEarly returns the form of c for a session that does not exist. The client may have given up on a Lock that
+// creates the session and is still on its way, which would then leave the lock with an unused session. The result of c is therefore
+// stored under EarlyUnlockKey, where that Lock finds it. A full store of results does not prevent this.
+func UnlockEarly(c *Unlock) *Once {
+	return &Once{Key: EarlyUnlockKey(c.Key, c.Session), Retention: earlyUnlockRetention, Limit: math.MaxUint64, Command: c}
+}
+
+// EarlyUnlockKey returns the idempotency key that UnlockEarly uses.
+func EarlyUnlockKey(key, session string) string {
+	sum := sha256.Sum256([]byte(session + "/" + key))
+	return "unlock " + hex.EncodeToString(sum[:16])
+}
 
 // Withdraw takes Session out of the queue of the lock on Key, and does not destroy it. Result.OK reports
 // whether the session held the lock, other than as a waiter that had yet to claim it.
@@ -80,10 +103,25 @@ func (c *Lock) append(b []byte) []byte {
 	if c.Attended {
 		options |= lockAttended
 	}
+	if c.Create != nil {
+		return appendJSON(append(b, options|lockCreates), c.Create)
+	}
 	if options != 0 {
 		b = append(b, options)
 	}
 	return b
+}
+
+func decodeLock(body *reader) *Lock {
+	c := &Lock{Keep: body.Byte() == 1, Wait: body.Byte() == 1, Key: body.string(), Session: body.string(), Value: body.Bytes()}
+	if o := body.Left; len(o) > 0 && o[0] != 0 && o[0] <= lockResume|lockAttended|lockCreates {
+		c.Resume, c.Attended, body.Left = o[0]&lockResume != 0, o[0]&lockAttended != 0, o[1:]
+		if o[0]&lockCreates != 0 {
+			c.Create = &Session{}
+			body.json(c.Create)
+		}
+	}
+	return c
 }
 
 func (c *Unlock) append(b []byte) []byte {

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"context"
 	"math"
 	"slices"
 	"strings"
@@ -51,8 +52,8 @@ type Member struct {
 }
 
 // AllSupport reports whether every one of the members supports a protocol version.
-func AllSupport(members []Member, level uint32) bool {
-	return !slices.ContainsFunc(members, func(m Member) bool { return m.Level < level })
+func AllSupport(members []Member, protocol uint32) bool {
+	return !slices.ContainsFunc(members, func(m Member) bool { return m.Level < protocol })
 }
 
 // Cluster is the identity of a cluster. Init sets it.
@@ -125,7 +126,7 @@ type View interface {
 	// Restored returns the revision at which a snapshot file was last restored, or 0 if none was.
 	Restored() uint64
 	// Advanced returns the revision that followed the last AdvanceRevision, or 0 if there was none. A
-	// history that a rollback has lost may have used any earlier revision for other changes.
+	// history that a disk revert has lost may have used any earlier revision for other changes.
 	Advanced() uint64
 	// Reach returns the last revision of a scan that starts after the given revision and covers up
 	// to n revisions. A site promotion leaves a gap of revision numbers that were never assigned.
@@ -208,8 +209,7 @@ type ReadMode uint8
 // decides which Raft index the node must have applied first, and whether the leader is asked for
 // that index.
 const (
-	// ReadDefault is like ReadConsistent on a voter, except that the leader may reuse a
-	// confirmation of its leadership that is up to 100 ms old. On a learner it is the same as
+	// ReadDefault is linearizable on a voter, like ReadConsistent. On a learner it is the same as
 	// ReadStale, unless the learner is configured to read like a voter.
 	ReadDefault ReadMode = iota
 	// ReadConsistent is linearizable. The leader confirms its leadership after the read has
@@ -235,7 +235,7 @@ type ReadOptions struct {
 	// FromClient means that the client chose MinRevision, and may have got it from another node. The
 	// node's revisions must then be the cluster's, and not those of a history that was rolled back.
 	FromClient bool
-	// Confirmed lets a ReadConsistent read skip asking the leader. The caller sets it if the node
+	// Confirmed lets a linearizable read skip asking the leader. The caller sets it if the node
 	// has already completed another consistent read that began after this read arrived.
 	Confirmed bool
 	// Held lets an edge serve a listing that reaches beyond its subset, with only the keys that it
@@ -250,7 +250,7 @@ type ReadInfo struct {
 	Revision uint64 // revision of the state that was read
 	// Oldest is the oldest revision in that node's history.
 	Oldest uint64
-	// History increases when a node replaces revisions that it has served, as it does after a rollback
+	// History increases when a node replaces revisions that it has served, as it does after a disk revert
 	// of the cluster or a repair. The results of a client's earlier reads are then invalid.
 	History uint64
 	// Staleness is an upper bound on the age of the result. The result includes every write that
@@ -271,6 +271,22 @@ type ReadInfo struct {
 	// Replay is set while an edge has the current values, but not all changes that led to them. Staleness
 	// does not apply to a reader of the changes that it delays.
 	Replay Replay
+}
+
+// ViewReader evaluates reads on a node's state.
+type ViewReader interface {
+	// Read calls fn with a view that satisfies o, and returns fn's error unchanged. fn may run more
+	// than once and must start over each time. On an error, ReadInfo holds the fields that are known.
+	Read(ctx context.Context, o ReadOptions, fn func(View) error) (ReadInfo, error)
+}
+
+// ReadWith returns the result of calling get with a view that r has read in the given mode.
+func ReadWith[T any](ctx context.Context, r ViewReader, mode ReadMode, get func(View) (T, error)) (result T, err error) {
+	_, err = r.Read(ctx, ReadOptions{Mode: mode}, func(v View) (err error) {
+		result, err = get(v)
+		return err
+	})
+	return result, err
 }
 
 // Replay describes the changes that an edge has yet to fetch. See ErrReplaying.

@@ -8,15 +8,18 @@ import (
 	"time"
 )
 
-// ErrLocksUndecided is the [ErrBusy] of a leader that has yet to hear the witnesses of a possible rollback.
+// ErrLocksUndecided is the [ErrBusy] of a leader that has yet to hear the witnesses of a possible disk revert.
 var ErrLocksUndecided = ErrBusy.With("%s yet, because the voters have just started and are waiting to hear from the sites and the backup", LocksPaused).
 	Because(ReasonLocksUndecided)
 
 // LockPauseReason explains a pause in errors, logs and diagnostics.
-const LockPauseReason = "holders from before a restore, a rollback, a site promotion or the end of a mirror may still be running"
+const LockPauseReason = "holders from before a restore, a disk revert, a site promotion or the end of a mirror may still be running"
 
 // LockPauseRemedy tells an operator what to do about a pause.
-const LockPauseRemedy = "wait, or make sure that those holders have stopped and run holdfast operator lock-pause end"
+const LockPauseRemedy = "make sure that those holders have stopped, and run holdfast operator lock-pause end"
+
+// LocksStayPaused tells the operator of a recovery about its pause.
+const LocksStayPaused = "locks stay paused until you run holdfast operator lock-pause end; first make sure that all earlier holders have stopped"
 
 // UnknownLocks explains LockPause.Unknown, and UnknownLocksRemedy tells an operator what to do about it.
 const (
@@ -27,25 +30,20 @@ const (
 const (
 	// MinLockPause is the default TTL of lock clients plus the default lock-delay.
 	MinLockPause = 30 * time.Second
-	// UnknownLocksPause is the length of the pause if a witness cannot tell which locks were lost. It covers common
-	// TTLs and gives an operator time to extend it, whereas MaxLockPause would stop all locks for a day.
-	UnknownLocksPause = 5 * time.Minute
 	// MaxLockPause is the maximum TTL of a session plus the maximum lock-delay.
 	MaxLockPause = 24*time.Hour + time.Minute
 	// Never is the end of a pause that only an operator can end.
 	Never Stamp = 1 << 62
 	// IndefinitePause is the length of such a pause.
 	IndefinitePause = time.Duration(Never)
-	// ttlMemory is the minimum time for which LockPause.Longest covers a TTL after its last use. It is
-	// long enough for a monthly job.
-	ttlMemory = Stamp(32 * 24 * time.Hour)
 	// MaxPausedKeys is the number of keys that a LockPause lists individually.
 	MaxPausedKeys = 256
 )
 
 // LockPause is like a lock-delay for all keys. It follows a recovery that may have lost the records of
-// locks whose holders are still running. The leader enforces it, so it needs no protocol version. Once the cluster
-// has used LevelFleets, the state machine does too.
+// locks whose holders are still running. No TTL limits a holder that the cluster does not know, so only an operator ends
+// such a pause. The leader enforces it, so it needs no protocol version. Once the cluster has used ProtocolFleets, the state
+// machine does too.
 type LockPause struct {
 	// Cluster is the ID of the cluster to which the pause applies.
 	Cluster string
@@ -66,14 +64,12 @@ type LockPause struct {
 	// Jumped is the cluster time of the site promotion or jump of revisions that began the pause. Renewals may
 	// have been lost, so no key expires within its TTL of that time.
 	Jumped Stamp `json:",omitempty"`
-	// Longest is the longest Session.GiveUpTime with which a lock was lately requested, if that exceeds
-	// MinLockPause. It outlasts the pause and the session, so that later pauses cover unknown holders.
+	// Longest, Recent, Review and Awaited have set the length of pauses up to protocol version 10. Only AdvanceRevision
+	// still needs them, because all versions must write the same record when they apply it.
 	Longest time.Duration `json:",omitempty"`
-	// Recent is like Longest, for the time since the last call of Forget. Review is the cluster time at which
-	// the next call is due, or 0 if it has not been scheduled.
-	Recent time.Duration `json:",omitempty"`
-	Review Stamp         `json:",omitempty"`
-	// Unknown is set from the report of a Witness that is Unreadable, or a rebuild from such a source, until an operator ends the pause.
+	Recent  time.Duration `json:",omitempty"`
+	Review  Stamp         `json:",omitempty"`
+	// Unknown is set from the report of a Witness that is Unreadable until an operator ends the pause.
 	Unknown bool `json:",omitempty"`
 	// Unreached is the highest revision of a Witness that has exceeded the limits for automatic jumps.
 	Unreached uint64 `json:",omitempty"`
@@ -85,7 +81,7 @@ type LockPause struct {
 	FencedIn map[string]uint64 `json:",omitempty"`
 	// LostSessions holds the Session.GiveUpTime of lost holders by their IDs, for the reports of edges, which may lack it.
 	LostSessions map[string]time.Duration `json:",omitempty"`
-	// Awaited names the journals that were required at a rollback or a site promotion, until they report or the leader stops waiting.
+	// Awaited is explained at Longest.
 	Awaited []string `json:",omitempty"`
 	// Keys lists the locks that have a pause of their own.
 	Keys []PausedKeys `json:",omitempty"`
@@ -144,32 +140,8 @@ func (p *LockPause) Expires(s Session) bool {
 // IsIndefinite reports whether a pause of this length lasts until an operator ends it.
 func IsIndefinite(length time.Duration) bool { return length > IndefinitePause/2 }
 
-// Remember makes later pauses cover a lock with the given Session.GiveUpTime. It reports whether p has changed.
-func (p *LockPause) Remember(giveUp time.Duration, now Stamp) bool {
-	if giveUp <= max(p.Recent, MinLockPause) {
-		return false
-	}
-	if p.Longest == 0 {
-		p.Review = now + ttlMemory
-	}
-	p.Longest, p.Recent = max(p.Longest, giveUp), giveUp
-	return true
-}
-
-// NeedsReview reports whether a call of Forget is due.
-func (p *LockPause) NeedsReview(now Stamp) bool { return p.Longest > 0 && now >= p.Review }
-
-// Forget lowers Longest to the TTLs that were in use since the last call. live is the longest
-// Session.GiveUpTime of the current sessions, which may keep their locks without another request.
-func (p *LockPause) Forget(live time.Duration, now Stamp) {
-	if live = min(live, p.Longest); live <= MinLockPause {
-		live = 0
-	}
-	if p.Review != 0 {
-		p.Longest = max(p.Recent, live)
-	}
-	p.Recent, p.Review = live, now+ttlMemory
-}
+// WithholdAll pauses all locks until an operator ends the pause.
+func (p *LockPause) WithholdAll() { p.Length, p.Until = IndefinitePause, Never }
 
 // Withhold pauses the lock on key until an operator ends the pause.
 func (p *LockPause) Withhold(key string) { p.PauseKey(key, "", Never) }
@@ -211,8 +183,7 @@ func (p *LockPause) add(k PausedKeys) {
 
 // Inherit adds the parts of o that do not depend on its cluster's time.
 func (p *LockPause) Inherit(o LockPause) {
-	p.Longest, p.Unknown = max(p.Longest, o.Longest), p.Unknown || o.Unknown
-	p.Length, p.Recent = max(p.Length, p.Longest), p.Longest
+	p.Unknown = p.Unknown || o.Unknown
 	if IsIndefinite(o.Length) {
 		p.Length = IndefinitePause
 	}

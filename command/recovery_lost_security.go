@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// A promotion or a rollback may lose changes of the records that control access and backups. A Witness describes its
+// A promotion or a disk revert may lose changes of the records that control access and backups. A Witness describes its
 // versions of them, and the leader lists those that differ until an operator acknowledges the list. The
 // leader changes the records only for a trusted witness. See also keptrules.KeptPolicies.
 

@@ -8,7 +8,7 @@ import (
 
 // Outage is a gap between two terms of leadership, in which the cluster has committed nothing.
 //
-// After a rollback of all voters' disks, the lost history lies inside what the cluster takes for an
+// After a revert of all voters' disks, the lost history lies inside what the cluster takes for an
 // outage. A replica with a write from that time is thus recognized even after its revision has been
 // compacted, when lineages can no longer be compared.
 type Outage struct {
@@ -26,11 +26,11 @@ type Outages []Outage
 
 const (
 	maxOutages = 64
-	// minOutage is less than any rollback takes, and more than most failovers do.
+	// minOutage is less than any disk revert takes, and more than most failovers do.
 	minOutage = time.Second
 )
 
-// With returns the list with another outage, unless that is too short to hide a rollback.
+// With returns the list with another outage, unless that is too short to hide a disk revert.
 func (l Outages) With(o Outage) Outages {
 	if o.Revision == 0 || o.Until-o.From < int64(minOutage) {
 		return l
@@ -38,7 +38,7 @@ func (l Outages) With(o Outage) Outages {
 	if len(l) < maxOutages {
 		return slices.Concat(l, Outages{o})
 	}
-	// Drop the shortest of the older half, so that a series of failovers does not displace a rollback.
+	// Drop the shortest of the older half, so that a series of failovers does not displace a disk revert.
 	i := slices.Index(l, slices.MinFunc(l[:maxOutages/2], func(a, b Outage) int { return cmp.Compare(a.Until-a.From, b.Until-b.From) }))
 	return slices.Concat(l[:i], l[i+1:], Outages{o})
 }

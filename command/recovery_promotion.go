@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// ConfirmPauseLocks, appended to the confirmation text of a plan, sets Promotion.PauseLocks.
+// ConfirmPauseLocks may be appended to the confirmation text of a plan. Only a node of protocol version 10 needs it
+// to keep locks paused.
 const ConfirmPauseLocks = "-pause-locks"
 
 // Standing is the status of a member's replica, including its log position. A promotion is planned from these
@@ -48,7 +49,7 @@ type PromotionPlan struct {
 	// Seed is the node of the promoted site that becomes the only voter. Source is the node with
 	// the most recent data, from which the seed continues.
 	Seed, Source string
-	// LockPause is PauseIndefinite if the data at Revision is known to lead to such a pause of locks.
+	// LockPause is PauseIndefinite, because locks stay paused after a promotion until an operator ends the pause.
 	LockPause string `json:",omitempty"`
 	// Revision is the revision of the Source node. Certified is the time up to which that node is
 	// known to hold every acknowledged write. Writes that the old home site acknowledged after that

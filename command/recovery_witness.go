@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// Witness is a replica or a journal that has a revision which the cluster may have lost in a rollback.
+// Witness is a replica or a journal that has a revision which the cluster may have lost in a disk revert.
 type Witness struct {
 	// Name describes the witness in the leader's log.
 	Name            string
@@ -32,8 +32,7 @@ type Witness struct {
 	Records *WitnessedRecords `json:",omitempty"`
 	// Locks lists the locks that may have been acquired in the lost revisions.
 	Locks []WitnessedLock `json:",omitempty"`
-	// Longest is LockPause.Longest at Revision, or the rest of a longer pause. It also covers the holders that
-	// Locks does not list.
+	// Longest is ignored. Writers of journals send it up to protocol version 10.
 	Longest time.Duration `json:",omitempty"`
 	// Unreadable is set if the locks are unknown, because a writer cannot read its files, a replica is corrupt,
 	// or an edge is too old or has not stored them.
@@ -49,9 +48,6 @@ type Witness struct {
 	Wall int64 `json:",omitempty"`
 }
 
-// WrittenDuring reports whether the witness's last entry was made in one of the outages, and is therefore lost.
-func (w *Witness) WrittenDuring(outages Outages) bool { return w.LostAfter(outages) > 0 }
-
 // LostAfter calls Outages.LostAfter for the witness's last entry.
 func (w *Witness) LostAfter(outages Outages) uint64 {
 	wall := w.Wall
@@ -61,13 +57,13 @@ func (w *Witness) LostAfter(outages Outages) uint64 {
 	return outages.LostAfter(w.Revision, wall)
 }
 
-// ConcernsLocks reports whether w may call for a longer pause of locks.
-func (w *Witness) ConcernsLocks() bool { return len(w.Locks) > 0 || w.Longest > 0 || w.Unreadable }
+// ConcernsLocks reports whether w may know of lost locks.
+func (w *Witness) ConcernsLocks() bool { return len(w.Locks) > 0 || w.Unreadable }
 
-// AddPause adds the witness's own pause, which was stored at the given revision, as of the cluster time now. That
+// AddPause adds the witness's own pause, which was stored at the given revision. That
 // pause is the only trace of the holders that an earlier recovery has lost.
-func (w *Witness) AddPause(p LockPause, revision uint64, now Stamp) {
-	w.Longest, w.Unreadable = max(w.Longest, p.Longest, p.Left(now)), w.Unreadable || p.Unknown || IsIndefinite(p.Length)
+func (w *Witness) AddPause(p LockPause, revision uint64) {
+	w.Unreadable = w.Unreadable || p.Unknown || IsIndefinite(p.Length)
 	for _, k := range p.Keys {
 		switch {
 		case k.Until < Never:
@@ -137,8 +133,8 @@ func (w Witness) Send(ctx context.Context, report func(context.Context, Witness)
 
 // The explanation of ReplicaStatus.UnheardJournals, and its remedy.
 const (
-	UnheardJournals       = "the leader grants locks without having heard from a backup or journal that could reveal a rollback"
-	UnheardJournalsRemedy = "make it available; if the voters' disks were rolled back, run holdfast operator advance-revision now, and stop the earlier holders of locks"
+	UnheardJournals       = "the leader grants locks without having heard from a backup or journal that could reveal a disk revert"
+	UnheardJournalsRemedy = "make it available; if the voters' disks were reverted, run holdfast operator advance-revision now, and stop the earlier holders of locks"
 )
 
 // UnreportedLocks is the log message for an error of lossreport.ReportLostLocks.

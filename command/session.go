@@ -1,7 +1,10 @@
 package command
 
 import (
+	"crypto/rand"
+	"encoding/binary"
 	"encoding/json"
+	"sync/atomic"
 	"time"
 )
 
@@ -37,12 +40,25 @@ type Session struct {
 	// tokens with a different root prefix.
 	Root string `json:"root,omitempty"`
 	// StandsFor is set in the temporary session with which the leader continues a lock-delay after a restore. It
-	// is the LockDelay.Awaited of that delay, so it is only used at LevelFleets.
+	// is the LockDelay.Awaited of that delay, so it is only used at ProtocolFleets.
 	StandsFor string `json:"stands_for,omitempty"`
 	// CreateRevision is set by the state machine. A session never changes.
 	CreateRevision uint64 `json:"-"`
 	// Creator is set only where the API lists sessions for an operator.
 	Creator *Author `json:"-"`
+}
+
+// SessionIDs generates the IDs of sessions. An ID has a counter and 90 random bits. The counter puts the records of
+// consecutive sessions next to each other, so that they change few pages of the store. The zero value is ready to use.
+type SessionIDs struct{ last atomic.Uint32 }
+
+// Next returns a new ID. It is safe for concurrent use.
+func (g *SessionIDs) Next() string {
+	var id UUID
+	_, _ = rand.Read(id[:]) // never fails
+	g.last.CompareAndSwap(0, binary.BigEndian.Uint32(id[:]))
+	binary.BigEndian.PutUint32(id[:], g.last.Add(1))
+	return id.OfVersion(4).String()
 }
 
 // Lifetime returns the session's TTL as a duration, or 0 if the session never expires.
@@ -65,9 +81,9 @@ type SessionDestroy struct {
 	// Revoke is set if the session's client may still be running. Its locks and semaphores then stay
 	// unavailable for Session.GiveUpTime, or until it releases them.
 	Revoke bool
-	// OnlyQueued limits Revoke to a session that has used [Lock]. It requires LevelLockRules.
+	// OnlyQueued limits Revoke to a session that has used [Lock]. It requires ProtocolLockRules.
 	OnlyQueued bool
-	// Expired is set if the TTL has run out, once the cluster has used LevelFleets. Without Revoke and Expired,
+	// Expired is set if the TTL has run out, once the cluster has used ProtocolFleets. Without Revoke and Expired,
 	// the command counts as the client's own, and frees the locks whose keys were deleted.
 	Expired bool
 }

@@ -32,10 +32,10 @@ const (
 	SettingsOfJournals = SettingsOfBackups + "journal/"
 )
 
-// SettingRequiredJournals holds a JSON list of JournalRequirement, ordered by prefix. It needs LevelFleets.
+// SettingRequiredJournals holds a JSON list of JournalRequirement, ordered by prefix. It needs ProtocolFleets.
 const SettingRequiredJournals = SettingsOfBackups + "required"
 
-// A promotion or a rollback may lose a restriction that a Witness still enforces. The leader then records it
+// A promotion or a disk revert may lose a restriction that a Witness still enforces. The leader then records it
 // in one of these settings, until an operator makes the choice again. Unless the witness is trusted,
 // a mode or a subset binds only the learner that has reported it, or the edges of the reporting site.
 const (
@@ -94,7 +94,7 @@ const (
 // SettingsOfRollouts is the prefix of the settings that hold rollouts, their sites and their versions.
 const SettingsOfRollouts = "rollouts/"
 
-// SettingsOfSchemas holds the SchemaRules of each schema, as JSON, under MATCH/PREFIX. They need LevelFleets.
+// SettingsOfSchemas holds the SchemaRules of each schema, as JSON, under MATCH/PREFIX. They need ProtocolFleets.
 const SettingsOfSchemas = "schema/"
 
 // SettingsOfTokens is the prefix of the names of all ACL settings. SettingsOfUses is the prefix of

@@ -11,9 +11,9 @@ type SettingRules struct {
 	Name     string
 	IsPrefix bool
 
-	// level is the lowest protocol version that honors the setting. levelOf may raise it for some values.
-	level   uint32
-	levelOf func(value []byte) uint32
+	// protocol is the lowest protocol version that honors the setting. protocolOf may raise it for some values.
+	protocol   uint32
+	protocolOf func(value []byte) uint32
 	// ungated lets the leader write the setting whichever versions the members run.
 	ungated bool
 
@@ -112,14 +112,14 @@ func inheritRules(rows []SettingRules) []SettingRules {
 		r.Name, r.IsPrefix = strings.CutSuffix(r.Name, "*")
 		r.IsPrefix = r.IsPrefix || strings.HasSuffix(r.Name, "/")
 		above := lastMatch(rows[:max(i, 1)], r.Name)
-		r.level = cmp.Or(r.level, above.level)
+		r.protocol = cmp.Or(r.protocol, above.protocol)
 		r.ungated = r.ungated || above.ungated
 		r.Writer = cmp.Or(r.Writer, above.Writer)
 		r.Restore = cmp.Or(r.Restore, above.Restore)
 		r.Edges = cmp.Or(r.Edges, above.Edges)
 		r.caching = cmp.Or(r.caching, above.caching)
-		if r.levelOf == nil {
-			r.levelOf = above.levelOf
+		if r.protocolOf == nil {
+			r.protocolOf = above.protocolOf
 		}
 		if r.rebuildTakes == nil {
 			r.rebuildTakes = above.rebuildTakes

@@ -17,20 +17,20 @@ func TestSettingTable_HasNoHiddenOrContradictoryRows(t *testing.T) {
 
 func TestRulesOfSetting_GivesUnknownNamesTheRulesOfTheirPrefix(t *testing.T) {
 	type rules struct {
-		level   uint32
-		restore SettingRestore
-		edges   SettingEdges
+		protocol uint32
+		restore  SettingRestore
+		edges    SettingEdges
 	}
 	for name, want := range map[string]rules{
-		"unknown":                    {LevelFirstRelease, RestoreReplaces, ToNoEdges},
-		SettingTLS + "-unknown":      {LevelFirstRelease, RestoreReplaces, ToNoEdges},
-		SettingsOfMoves + "unknown":  {LevelMirrors, RestoreKeeps, ToNoEdges},
-		SettingsOfSites + "unknown":  {LevelSites, RestoreMerges, ShapesCatalogs},
-		SettingsOfTokens + "unknown": {LevelTokens, RestoreReplaces, ToEdgesWithTokens},
-		SettingsOfLogins + "unknown": {LevelLogins, RestoreReplaces, ToNoEdges},
+		"unknown":                    {ProtocolFirstRelease, RestoreReplaces, ToNoEdges},
+		SettingTLS + "-unknown":      {ProtocolFirstRelease, RestoreReplaces, ToNoEdges},
+		SettingsOfMoves + "unknown":  {ProtocolMirrors, RestoreKeeps, ToNoEdges},
+		SettingsOfSites + "unknown":  {ProtocolSites, RestoreMerges, ShapesCatalogs},
+		SettingsOfTokens + "unknown": {ProtocolTokens, RestoreReplaces, ToEdgesWithTokens},
+		SettingsOfLogins + "unknown": {ProtocolLogins, RestoreReplaces, ToNoEdges},
 	} {
 		r := RulesOfSetting(name)
-		if got := (rules{r.Level(nil), r.Restore, r.Edges}); got != want || r.Writer != ByOperator || r.Loss != (SettingLoss{}) {
+		if got := (rules{r.Protocol(nil), r.Restore, r.Edges}); got != want || r.Writer != ByOperator || r.Loss != (SettingLoss{}) {
 			t.Errorf("%s: %+v, want %+v", name, r, want)
 		}
 	}

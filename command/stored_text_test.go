@@ -33,8 +33,8 @@ func TestStoredText_TransactionErrors(t *testing.T) {
 
 // The stored form has no Message and no Hint, which is why those may be reworded.
 func TestStoredText_ErrorHasOnlyCodeAndDetail(t *testing.T) {
-	m := Mirror{ID: "m1", Owner: Endpoint{Addresses: []string{"https://a:8500", "https://b:8500"}, Prefix: "p/"}}
-	m.Prefix = "app/"
+	m := Mirror{ID: "m1", Owner: Endpoint{Addresses: []string{"https://a:8500", "https://b:8500"}, Prefix: "p/"},
+		Prefix: "app/"}
 	const want = `{"code":"mirrored","detail":"\"app/\" belongs to https://a:8500,b:8500/p/ (mirror m1)"}`
 	if got := string(EncodeError(m.Refusal())); got != want {
 		t.Errorf("got %s, want %s", got, want)

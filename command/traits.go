@@ -12,11 +12,11 @@ type Traits struct {
 	// FromLearner allows the leader to accept the command from a node that has only a learner's
 	// certificate.
 	FromLearner bool
-	// Level is the protocol version that every member must support before the leader accepts the
+	// Protocol is the protocol version that every member must support before the leader accepts the
 	// command, because an older member stops at an entry that it cannot decode. Every command whose
-	// Kind is above KindMirrorSet must set Level. Older commands leave it 0, and the code that
-	// proposes them checks the level itself.
-	Level uint32
+	// Kind is above KindMirrorSet must set Protocol. Older commands leave it 0, because every
+	// member supports them.
+	Protocol uint32
 
 	// Mirror is the ID of the one mirror whose keys the command may write. The keys of all other
 	// mirrors are read-only.
@@ -104,7 +104,7 @@ func (*DeleteTree) traits() Traits { return keyTraits(false) }
 func (c *Put) traits() Traits {
 	t := keyTraits(true)
 	if c.TTL != 0 {
-		t.Level = LevelExpiry
+		t.Protocol = ProtocolExpiry
 	}
 	return t
 }
@@ -121,23 +121,23 @@ func (c *Txn) traits() Traits {
 			t.Growth = max(t.Growth, GrowsDisk)
 		}
 		if op.TTL != 0 {
-			t.Level = max(t.Level, LevelExpiry)
+			t.Protocol = max(t.Protocol, ProtocolExpiry)
 		}
-		if level := op.Verb.row().level; level > LevelFirstRelease {
-			t.Level = max(t.Level, level)
+		if protocol := op.Verb.row().protocol; protocol > ProtocolFirstRelease {
+			t.Protocol = max(t.Protocol, protocol)
 		}
 	}
 	return t
 }
 
 func (*Expire) traits() Traits {
-	return Traits{Right: RightOperator, Growth: GrowsNothing, Level: LevelExpiry}
+	return Traits{Right: RightOperator, Growth: GrowsNothing, Protocol: ProtocolExpiry}
 }
 
 func (c *QuotaSet) traits() Traits {
-	t := Traits{Right: RightOperator, Growth: GrowsNothing, Level: LevelQuotas}
+	t := Traits{Right: RightOperator, Growth: GrowsNothing, Protocol: ProtocolQuotas}
 	if c.PerSite || c.CAS != nil || c.Limits.MaxBytesPerHour > 0 {
-		t.Level = LevelFleets
+		t.Protocol = ProtocolFleets
 	}
 	return t
 }
@@ -146,10 +146,10 @@ func (c *RemoteCopy) traits() Traits {
 	t := keyTraits(c.Puts())
 	t.Mirror = c.Mirror
 	if slices.ContainsFunc(c.Writes, func(w CopiedWrite) bool { return w.TTL != 0 }) {
-		t.Level = LevelFleets
+		t.Protocol = ProtocolFleets
 	}
 	if c.KeepsPurpose {
-		t.Level = LevelPurposes
+		t.Protocol = ProtocolPurposes
 	}
 	return t
 }
@@ -167,43 +167,46 @@ func (c *SessionCreate) traits() Traits {
 func (c *SessionDestroy) traits() Traits {
 	t := Traits{Right: RightEndSession, Growth: GrowsNothing, FromLearner: true, EndsSession: c.ID}
 	if c.Revoke && c.OnlyQueued {
-		t.Level = LevelLockRules
+		t.Protocol = ProtocolLockRules
 	} else if c.Revoke || c.Expired {
-		t.Level = LevelFleets
+		t.Protocol = ProtocolFleets
 	}
 	return t
 }
 
 func (*AdvanceRevision) traits() Traits {
-	return Traits{Right: RightOperator, Growth: GrowsNothing, Level: LevelFleets}
+	return Traits{Right: RightOperator, Growth: GrowsNothing, Protocol: ProtocolFleets}
 }
 
 func (*SetSessionDeadlines) traits() Traits {
-	return Traits{Right: RightOperator, Growth: GrowsNothing, Level: LevelFleets}
+	return Traits{Right: RightOperator, Growth: GrowsNothing, Protocol: ProtocolFleets}
 }
 
 func (c *Lock) traits() Traits {
-	t := Traits{Right: RightKeys, Growth: GrowsData, FromLearner: true, Level: LevelQueues}
+	t := Traits{Right: RightKeys, Growth: GrowsData, FromLearner: true, Protocol: ProtocolQueues}
 	if c.Resume || c.Attended {
-		t.Level = LevelFleets
+		t.Protocol = ProtocolFleets
+	}
+	if c.Create != nil {
+		t.Right, t.CreatesSession, t.Protocol = RightCreateSession, c.Create, ProtocolDeploys
 	}
 	return t
 }
 
 func (c *Unlock) traits() Traits {
-	return Traits{Right: RightEndSession, Growth: GrowsData, FromLearner: true, Level: LevelQueues, EndsSession: c.Session}
+	return Traits{Right: RightEndSession, Growth: GrowsData, FromLearner: true, Protocol: ProtocolQueues, EndsSession: c.Session}
 }
 
 func (*Withdraw) traits() Traits {
-	return Traits{Right: RightKeys, Growth: GrowsData, FromLearner: true, Level: LevelFleets}
+	return Traits{Right: RightKeys, Growth: GrowsData, FromLearner: true, Protocol: ProtocolFleets}
 }
 
 func (*Purge) traits() Traits {
-	return Traits{Right: RightOperator, Growth: GrowsNothing, Level: LevelFleets}
+	return Traits{Right: RightOperator, Growth: GrowsNothing, Protocol: ProtocolFleets}
 }
 
 func (*AdvanceLocks) traits() Traits {
-	return Traits{Right: RightOperator, Growth: GrowsNothing, Level: LevelQueues}
+	return Traits{Right: RightOperator, Growth: GrowsNothing, Protocol: ProtocolQueues}
 }
 
 // traits describes a MirrorSet. A learner may not set up a mirror that forwards writes, because
@@ -215,7 +218,10 @@ func (c *MirrorSet) traits() Traits {
 // traits describes a SettingsChange. A learner may change only two kinds of settings: the last use
 // of a token, and the outcome of a job.
 func (c *SettingsChange) traits() Traits {
-	t := Traits{Right: RightACL, Growth: GrowsNothing, FromLearner: c.OnlyBy(ByAnyNode, ByJobRunner), Settings: c.Changes, Level: levelOfChanges(c.Changes)}
+	t := Traits{
+		Right: RightACL, Growth: GrowsNothing, FromLearner: c.OnlyBy(ByAnyNode, ByJobRunner),
+		Settings: c.Changes, Protocol: protocolOfChanges(c.Changes),
+	}
 	if len(c.Changes) == 1 && c.OnlyBy(ByOperatorSingly) {
 		t.Right = RightOperator
 	}
@@ -224,14 +230,14 @@ func (c *SettingsChange) traits() Traits {
 
 func (c *SettingPut) traits() Traits {
 	changes := []SettingChange{{Name: c.Name, Value: c.Value}}
-	return Traits{Right: RightOperator, Growth: GrowsNothing, Settings: changes, Level: levelOfChanges(changes)}
+	return Traits{Right: RightOperator, Growth: GrowsNothing, Settings: changes, Protocol: protocolOfChanges(changes)}
 }
 
-func levelOfChanges(changes []SettingChange) (level uint32) {
+func protocolOfChanges(changes []SettingChange) (protocol uint32) {
 	for _, c := range changes {
-		level = max(level, RulesOfSetting(c.Name).LevelToWrite(c.Value))
+		protocol = max(protocol, RulesOfSetting(c.Name).ProtocolToWrite(c.Value))
 	}
-	return level
+	return protocol
 }
 
 // traits describes a Stage. The chunks of a snapshot file are exempt from the data quota, because a

@@ -47,11 +47,11 @@ func TestEveryCommand_CoversAllDeclaredTypes(t *testing.T) {
 var notKeys = []string{
 	"Cluster.ID", "Cluster.Datacenter", "Cluster.HomeSite",
 	"Member.ID", "Member.Name", "Member.Site", "Member.Role", "Member.RaftAddr", "Member.HTTPAddr", "Member.Version",
-	"MemberRemove.ID", "Once.Key", "Put.Session", "Lock.Session", "Unlock.Session", "Withdraw.Session", "TxnOp.Session", "Stage.ID", "Restore.ID",
+	"MemberRemove.ID", "Once.Key", "Put.Session", "Lock.Session", "Lock.Create", "Unlock.Session", "Withdraw.Session", "TxnOp.Session", "Stage.ID", "Restore.ID",
 	"SettingPut.Name", "SettingChange.Name", "SessionCreate.Session", "SessionDestroy.ID", "SessionDeadline.ID",
 	"RolloutStep.Record", "RemoteCopy.Mirror", "Mirror.ID", "Mirror.Owner", "Mirror.OwnerCluster",
-	"QuotaSet.Prefix", // the command changes a setting, and no key
-	"Scope.Except",    // relative to the prefix
+	"QuotaSet.Prefix",                        // the command changes a setting, and no key
+	"Scope.Except", "PrefixCondition.Ignore", // relative to the prefix
 }
 
 // keyFields returns the values of all string fields in v, except those in notKeys.
@@ -121,7 +121,7 @@ func TestTraits_AreCompleteAndMatchTheKeys(t *testing.T) {
 		if traits.Right == 0 || traits.Growth == 0 {
 			t.Errorf("%T must declare both a right and its growth: %+v", c, traits)
 		}
-		if c.Kind() > KindMirrorSet && (traits.Level <= LevelSites || traits.Level > Level) {
+		if c.Kind() > KindMirrorSet && (traits.Protocol <= ProtocolSites || traits.Protocol > Protocol) {
 			t.Errorf("%T is unknown to released versions, so it must declare a new protocol version: %+v", c, traits)
 		}
 		for op := range Ops(c) {

@@ -58,11 +58,20 @@ func (*Purge) validate() error { return nil }
 
 func (*AdvanceLocks) validate() error { return nil }
 func (*Expire) validate() error       { return nil }
-func (c *Lock) validate() error       { return validName("session id", c.Session) }
 func (c *Unlock) validate() error     { return validName("session id", c.Session) }
 func (c *SettingPut) validate() error { return validName("setting", c.Name) }
 func (c *Stage) validate() error      { return validName("archive id", c.ID) }
 func (c *Restore) validate() error    { return validName("archive id", c.ID) }
+
+func (c *Lock) validate() error {
+	switch {
+	case c.Create == nil:
+		return validName("session id", c.Session)
+	case c.Create.ID != c.Session || c.Wait || c.Resume:
+		return ErrInvalidCommand.With("lock that creates session %q", c.Create.ID)
+	}
+	return (&SessionCreate{Session: *c.Create}).validate()
+}
 
 func (c *SessionCreate) validate() error {
 	if s := &c.Session; strings.Contains(s.ID, "/") || (len(s.ServiceChecks) > 0 && !json.Valid(s.ServiceChecks)) {

@@ -32,30 +32,30 @@ const (
 type verbRow struct {
 	verb Verb
 	name string
-	// level is the protocol version that every member must support before the leader accepts the verb.
-	level uint32
+	// protocol is the protocol version that every member must support before the leader accepts the verb.
+	protocol uint32
 	// inAPI is set if clients may use the verb in a transaction.
 	inAPI bool
 }
 
 // verbs is indexed by each verb's number in the log, which never changes.
 var verbs = [verbEnd]verbRow{
-	1:  {VerbSet, "set", LevelFirstRelease, true},
-	2:  {VerbCAS, "cas", LevelFirstRelease, true},
-	3:  {VerbLock, "lock", LevelFirstRelease, true},
-	4:  {VerbUnlock, "unlock", LevelFirstRelease, true},
-	5:  {VerbGet, "get", LevelFirstRelease, true},
-	6:  {VerbGetOrEmpty, "get-or-empty", LevelFirstRelease, true},
-	7:  {VerbGetTree, "get-tree", LevelFirstRelease, true},
-	8:  {VerbCheckIndex, "check-index", LevelFirstRelease, true},
-	9:  {VerbCheckSession, "check-session", LevelFirstRelease, true},
-	10: {VerbCheckNotExists, "check-not-exists", LevelFirstRelease, true},
-	11: {VerbDelete, "delete", LevelFirstRelease, true},
-	12: {VerbDeleteCAS, "delete-cas", LevelFirstRelease, true},
-	13: {VerbDeleteTree, "delete-tree", LevelFirstRelease, true},
-	14: {VerbIncr, "incr", LevelExpiry, true},
-	15: {VerbRenew, "renew", LevelExpiry, true},
-	16: {VerbCheckTree, "check-tree", LevelExpiry, false},
+	1:  {VerbSet, "set", ProtocolFirstRelease, true},
+	2:  {VerbCAS, "cas", ProtocolFirstRelease, true},
+	3:  {VerbLock, "lock", ProtocolFirstRelease, true},
+	4:  {VerbUnlock, "unlock", ProtocolFirstRelease, true},
+	5:  {VerbGet, "get", ProtocolFirstRelease, true},
+	6:  {VerbGetOrEmpty, "get-or-empty", ProtocolFirstRelease, true},
+	7:  {VerbGetTree, "get-tree", ProtocolFirstRelease, true},
+	8:  {VerbCheckIndex, "check-index", ProtocolFirstRelease, true},
+	9:  {VerbCheckSession, "check-session", ProtocolFirstRelease, true},
+	10: {VerbCheckNotExists, "check-not-exists", ProtocolFirstRelease, true},
+	11: {VerbDelete, "delete", ProtocolFirstRelease, true},
+	12: {VerbDeleteCAS, "delete-cas", ProtocolFirstRelease, true},
+	13: {VerbDeleteTree, "delete-tree", ProtocolFirstRelease, true},
+	14: {VerbIncr, "incr", ProtocolExpiry, true},
+	15: {VerbRenew, "renew", ProtocolExpiry, true},
+	16: {VerbCheckTree, "check-tree", ProtocolExpiry, false},
 }
 
 // row returns the verb's declaration, or the zero value if it has none.

@@ -70,7 +70,8 @@ func TestLinks_LeadToExistingFilesAndHeadings(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		if slices.Contains([]string{".git", "bin", "holdfast-dev", "testdata"}, d.Name()) && d.IsDir() {
+		temporary := strings.HasPrefix(d.Name(), "_") // Other tests create such directories.
+		if d.IsDir() && (temporary || slices.Contains([]string{".git", "bin", "holdfast-dev", "testdata"}, d.Name())) {
 			return fs.SkipDir
 		}
 		if !slices.Contains([]string{".md", ".go", ".yaml", ".txt", ".json", ".js"}, filepath.Ext(file)) {

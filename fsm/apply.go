@@ -16,9 +16,10 @@ import (
 // transaction returns.
 func applyAndStep(b *store.Batch, c command.Command, a *collector) (command.Result, error) {
 	t := command.TraitsOf(c)
-	b.UseLevel(t.Level)
+	b.UseProtocol(t.Protocol)
 	// Quotas do not stop a mirror, which must follow its source, or the handover of a lock.
-	if (t.Right == command.RightKeys || t.Right == command.RightLeader) && t.Growth == command.GrowsData && t.Mirror == "" {
+	limited := t.Right == command.RightKeys || t.Right == command.RightCreateSession || t.Right == command.RightLeader
+	if limited && t.Growth == command.GrowsData && t.Mirror == "" {
 		if err := b.BeginQuotas(); err != nil {
 			return command.Result{}, err
 		}
@@ -100,6 +101,8 @@ func applyCommand(b *store.Batch, c command.Command, a *collector) (res command.
 		err = expire(b, c)
 	case *command.Txn:
 		res, err = txn(b, c, a)
+	case *command.Deploy:
+		res, err = deploy(b, c)
 	case *command.Once:
 		res, err = once(b, c, a)
 
@@ -130,7 +133,7 @@ func applyCommand(b *store.Batch, c command.Command, a *collector) (res command.
 	}
 
 	switch c.(type) {
-	case *command.Delete, *command.DeleteTree, *command.Txn, *command.RolloutStep:
+	case *command.Delete, *command.DeleteTree, *command.Txn, *command.Deploy, *command.RolloutStep:
 		if err == nil && res.OK {
 			err = b.MarkDeletes(c)
 		}

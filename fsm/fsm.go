@@ -114,7 +114,7 @@ func (f *FSM) apply(logs []*raft.Log, responses []any) error {
 			// it has applied the last entry of its predecessor. The clock of another term may be ahead, so
 			// a rejected entry's stamp counts only while a member could run a version that counts it.
 			rejected := entry.Term != 0 && entry.Term != l.Term
-			if !rejected || !b.HasUsedLevel(command.LevelFleets) {
+			if !rejected || !b.HasUsedProtocol(command.ProtocolFleets) {
 				stamp = max(stamp, entry.Stamp)
 			}
 

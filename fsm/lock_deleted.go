@@ -5,9 +5,9 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// The holder of a lock may not notice that its key is deleted. Once the cluster has used command.LevelFleets,
+// The holder of a lock may not notice that its key is deleted. Once the cluster has used command.ProtocolFleets,
 // a session that uses command.Lock therefore retains the lock without the key, until it releases the lock
-// or ends. For any other session a delete frees the lock, as in Consul (but see lock_level8.go).
+// or ends. For any other session a delete frees the lock, as in Consul (but see lock_protocol8.go).
 //
 // These records under store.SpaceRetained describe that:
 //
@@ -24,7 +24,7 @@ const (
 	deletedByHolder                   // the holder has unlocked the key, or its session is ending
 )
 
-func protectsHolders(b *store.Batch) bool { return b.HasUsedLevel(command.LevelFleets) }
+func protectsHolders(b *store.Batch) bool { return b.HasUsedProtocol(command.ProtocolFleets) }
 
 func retainedName(session, key string) string {
 	return store.SpaceRetained + "s/" + session + "/" + key

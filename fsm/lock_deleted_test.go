@@ -29,7 +29,7 @@ var deletions = map[string]struct {
 	}},
 }
 
-// protecting returns a machine that has used command.LevelFleets, with the sessions a and b.
+// protecting returns a machine that has used command.ProtocolFleets, with the sessions a and b.
 func protecting(t *testing.T) *machine {
 	m := newMachine(t)
 	m.must(&command.SetSessionDeadlines{})
@@ -98,7 +98,7 @@ func TestDeletedLock_IsFreeAtOnceUnlessItWasQueued(t *testing.T) {
 	}
 }
 
-func TestDeletedLock_IsDelayedAtLevel8UnlessTheDeleteMayBeARelease(t *testing.T) {
+func TestDeletedLock_IsDelayedAtProtocol8UnlessTheDeleteMayBeARelease(t *testing.T) {
 	for name, d := range deletions {
 		for _, flags := range []uint64{0, command.ConsulLockFlags} {
 			t.Run(name, func(t *testing.T) {

@@ -44,16 +44,35 @@ func lock(b *store.Batch, c *command.Lock) (command.Result, error) {
 	if err := markQueuesUsed(b); err != nil {
 		return command.Result{}, err
 	}
-	if ok, err := hasSession(b, c.Session); err != nil || !ok {
-		return command.Result{Err: command.ErrInvalidSession.With("%q", c.Session)}, err
+	if refusal, err := sessionRefusal(b, c); err != nil || refusal != nil {
+		return command.Result{Err: refusal}, err
 	}
 	if left, err := pauseLeft(b, c.Key); err != nil || left > 0 {
 		return command.Result{Err: command.ErrBusy.With("%s", command.DescribeLockPause(left)).Because(command.ReasonLocksPaused)}, err
+	}
+	if c.Create != nil {
+		b.SetSession(c.Create)
 	}
 	if err := markQueueUser(b, c.Session); err != nil {
 		return command.Result{}, err
 	}
 	return lockOrWait(b, c)
+}
+
+// sessionRefusal returns the reason why c can neither use nor create its session, or nil.
+func sessionRefusal(b *store.Batch, c *command.Lock) (refusal, err error) {
+	switch exists, err := hasSession(b, c.Session); {
+	case err != nil, exists && c.Create == nil:
+		return nil, err
+	case c.Create == nil:
+		return command.ErrInvalidSession.With("%q", c.Session), nil
+	case exists:
+		return command.ErrInvalidSession.With("%q already exists", c.Session), nil
+	}
+	if _, unlocked, err := getExpiring(b, store.SpaceOnce, command.EarlyUnlockKey(c.Key, c.Session)); err != nil || !unlocked {
+		return nil, err
+	}
+	return command.ErrInvalidSession.With("%q has already ended", c.Session), nil
 }
 
 // lockOrWait claims or acquires the lock for the session of c, or puts it into the queue.
@@ -144,7 +163,7 @@ func (q *queue) tryLock(c *command.Lock) (bool, error) {
 	if _, waiting, err := q.first(); err != nil || waiting {
 		return false, err
 	}
-	if b.HasUsedLevel(command.LevelFleets) {
+	if b.HasUsedProtocol(command.ProtocolFleets) {
 		b.Delete(ticketName(c.Session, c.Key)) // a withdrawn waiter has used its place
 	}
 	q.delete()
@@ -249,7 +268,7 @@ func vacate(b *store.Batch, key, holder string) error {
 }
 
 // writesAtClaim reports whether a waiter that must claim its lock leaves no trace in the key until it does.
-func writesAtClaim(b *store.Batch) bool { return b.HasUsedLevel(command.LevelFleets) }
+func writesAtClaim(b *store.Batch) bool { return b.HasUsedProtocol(command.ProtocolFleets) }
 
 // advanceLocks applies a command.AdvanceLocks.
 func advanceLocks(b *store.Batch) error {

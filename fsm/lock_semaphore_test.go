@@ -35,7 +35,7 @@ func (m *machine) wantHolders(list string, want bool) {
 	}
 }
 
-func TestSemaphore_WaitsAfterARevocationAndAtLevel8AfterADelete(t *testing.T) {
+func TestSemaphore_WaitsAfterARevocationAndAtProtocol8AfterADelete(t *testing.T) {
 	for name, loss := range map[string]command.Command{
 		"tree":               &command.DeleteTree{Prefix: "s/"},
 		"txn tree":           txnOf(command.TxnOp{Verb: command.VerbDeleteTree, Key: "s"}),
@@ -87,7 +87,7 @@ func TestSemaphore_PassesInATransactionOnlyAfterAnUnlock(t *testing.T) {
 	}
 }
 
-func TestSemaphore_WaitsAtLevel8ForAListedConsulClientWhoseKeyIsDeleted(t *testing.T) {
+func TestSemaphore_WaitsAtProtocol8ForAListedConsulClientWhoseKeyIsDeleted(t *testing.T) {
 	own := "s/" + firstContender
 	for _, del := range []command.Command{&command.Delete{Key: own}, txnOf(command.TxnOp{Verb: command.VerbDelete, Key: own})} {
 		for list, free := range map[string]bool{firstContender: false, "": true} {
@@ -102,7 +102,7 @@ func TestSemaphore_WaitsAtLevel8ForAListedConsulClientWhoseKeyIsDeleted(t *testi
 	}
 }
 
-func TestSemaphore_WaitsAtLevel8ForTheLockDelayOfAnExpiredHolder(t *testing.T) {
+func TestSemaphore_WaitsAtProtocol8ForTheLockDelayOfAnExpiredHolder(t *testing.T) {
 	for list, free := range map[string]bool{firstContender: false, "": true} {
 		m := heldSemaphore(t)
 		m.wantHolders(list, true)

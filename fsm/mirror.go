@@ -84,10 +84,10 @@ func setMirror(b *store.Batch, c *command.MirrorSet) (command.Result, error) {
 
 // useMirrorCopy reports whether all members maintain Mirror.Copy. If so, it prevents their downgrade.
 func useMirrorCopy(b *store.Batch) bool {
-	if members := b.Members(); len(members) > 0 && command.AllSupport(members, command.LevelFleets) {
-		b.UseLevel(command.LevelFleets)
+	if members := b.Members(); len(members) > 0 && command.AllSupport(members, command.ProtocolFleets) {
+		b.UseProtocol(command.ProtocolFleets)
 	}
-	return b.HasUsedLevel(command.LevelFleets)
+	return b.HasUsedProtocol(command.ProtocolFleets)
 }
 
 // noteCursor updates the Copy of mirrors[i] from an encoded remotecopy.Cursor. A resync leaves it as it is, because a

@@ -12,7 +12,7 @@ func mirrorOf(id, prefix string, except ...string) *command.MirrorSet {
 }
 
 func transferOf(mirror, expect, cursor, key string) *command.RemoteCopy {
-	return &command.RemoteCopy{Mirror: mirror, Expect: []byte(expect), Cursor: []byte(cursor), Writes: []command.CopiedWrite{{KV: command.KV{Key: key, Value: []byte(cursor)}}}}
+	return &command.RemoteCopy{Mirror: mirror, Expect: []byte(expect), Cursor: []byte(cursor), Writes: []command.CopiedWrite{{Key: key, Value: []byte(cursor)}}}
 }
 
 func TestMirror_RejectsAllOtherWritesToItsKeys(t *testing.T) {

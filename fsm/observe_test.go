@@ -86,7 +86,7 @@ func TestObserve_DoesNotReportAFailedBatch(t *testing.T) {
 	}
 }
 
-func TestApply_IgnoresTheStampOfARejectedEntryAtLevelFleets(t *testing.T) {
+func TestApply_IgnoresTheStampOfARejectedEntryAtProtocolFleets(t *testing.T) {
 	f, s := newFSM(t)
 	apply(t, f, entry(1, 10, &command.SetSessionDeadlines{}))
 	late := entry(2, 1000, putOf("k", "1", 0))

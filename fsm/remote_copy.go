@@ -46,7 +46,7 @@ func mayWrite(b *store.Batch, w *command.CopiedWrite) (bool, error) {
 	}
 	rec, ok, err := b.Get(w.Key)
 	if w.TTL == 0 {
-		rec.TTL = 0 // members below command.LevelFleets let such a write remove a TTL, and all must agree
+		rec.TTL = 0 // members below command.ProtocolFleets let such a write remove a TTL, and all must agree
 	}
 	return ok && rec.Copied().Equal(w.Content()), err
 }

@@ -17,7 +17,7 @@ func TestRemoteCopy_KeepsThePurposeOnlyOnRequest(t *testing.T) {
 		f, s := newFSM(t)
 		data := command.AppendProposal(logentry.NewEntry(0), &command.Proposal{
 			Author:  (&command.Author{Reason: "ticket 42", Purpose: move}).Encode(),
-			Command: &command.RemoteCopy{Writes: []command.CopiedWrite{{KV: command.KV{Key: "k"}, Written: 5}}, KeepsPurpose: keeps},
+			Command: &command.RemoteCopy{Writes: []command.CopiedWrite{{Key: "k", Written: 5}}, KeepsPurpose: keeps},
 		})
 		logentry.SetTime(data, 0, time.Unix(2, 0))
 		apply(t, f, &raft.Log{Index: 1, Term: 1, Type: raft.LogCommand, Data: data})
@@ -28,7 +28,7 @@ func TestRemoteCopy_KeepsThePurposeOnlyOnRequest(t *testing.T) {
 		var got *command.Author
 		err = v.KeyHistory("k", func(c command.Change) bool { got = command.DecodeAuthor(c.Author); return false })
 		v.Close()
-		if err != nil || got == nil || got.Purpose != want || s.HasUsedLevel(command.LevelPurposes) != keeps {
+		if err != nil || got == nil || got.Purpose != want || s.HasUsedProtocol(command.ProtocolPurposes) != keeps {
 			t.Errorf("KeepsPurpose is %v, and the author is %+v, %v", keeps, got, err)
 		}
 	}

@@ -10,11 +10,9 @@ func rolloutStep(b *store.Batch, c *command.RolloutStep) (command.Result, error)
 	if at, _, err := b.Modified(store.SpaceSettings + c.Record); err != nil || at != c.Index || b.RecoveredAfter(c.Planned) {
 		return command.Result{}, err
 	}
-	d := newDraft(b, len(c.Keys.Ops))
-	for i := range c.Keys.Ops {
-		if what, err := d.do(&c.Keys.Ops[i], func(command.Record) bool { return true }); err != nil || what != "" {
-			return command.Result{Txn: &command.TxnResult{Errors: []command.TxnError{{Op: i, What: what}}}}, err
-		}
+	d, failure, err := draftAll(b, c.Keys.Ops)
+	if err != nil || failure != nil {
+		return command.Result{Txn: failure}, err
 	}
 	res, err := changeSettings(b, &c.Settings)
 	if err != nil || !res.OK {

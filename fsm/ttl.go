@@ -72,6 +72,6 @@ func expireOrPostpone(b *store.Batch, key string, pause *command.LockPause) erro
 	return erase(b, key, deletedIndirectly)
 }
 
-// mirrorsKeepTTLs reports whether mirrored keys keep their TTLs. Members below command.LevelFleets
+// mirrorsKeepTTLs reports whether mirrored keys keep their TTLs. Members below command.ProtocolFleets
 // remove them. The first transfer with a TTL proves that there are no such members.
-func mirrorsKeepTTLs(b *store.Batch) bool { return b.HasUsedLevel(command.LevelFleets) }
+func mirrorsKeepTTLs(b *store.Batch) bool { return b.HasUsedProtocol(command.ProtocolFleets) }

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 )
 
-// Each run begins with restored keys, and starts to use command.LevelFleets at a different step.
+// Each run begins with restored keys, and starts to use command.ProtocolFleets at a different step.
 func TestExpire_IsPunctualAfterAnySequenceOfWrites(t *testing.T) {
 	keys := []string{"a", "b", "c"}
 	source := newMachine(t)

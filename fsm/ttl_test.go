@@ -180,8 +180,8 @@ func TestRestore_StartsTTLsAgain(t *testing.T) {
 	for _, c := range append(pieces, restore) {
 		m.must(c)
 	}
-	if level, err := m.s.LevelUsed(); level != command.LevelExpiry || err != nil {
-		t.Errorf("the state needs level %d, error %v", level, err)
+	if protocol, err := m.s.ProtocolUsed(); protocol != command.ProtocolExpiry || err != nil {
+		t.Errorf("the state needs protocol version %d, error %v", protocol, err)
 	}
 	m.must(&command.Expire{Deadlines: m.deadlines()})
 	m.wantDeadline(time.Hour + time.Minute)

@@ -62,6 +62,17 @@ func newDraft(b *store.Batch, ops int) *draft {
 	return &draft{b: b, keys: make(map[string]*command.Record, ops), records: make([]command.Record, 0, ops)}
 }
 
+// draftAll evaluates operations whose records are not needed. It stops at the first one that fails, and describes it in failure.
+func draftAll(b *store.Batch, ops []command.TxnOp) (d *draft, failure *command.TxnResult, err error) {
+	d = newDraft(b, len(ops))
+	for i := range ops {
+		if what, err := d.do(&ops[i], func(command.Record) bool { return true }); err != nil || what != "" {
+			return nil, &command.TxnResult{Errors: []command.TxnError{{Op: i, What: what}}}, err
+		}
+	}
+	return d, nil, nil
+}
+
 // Get implements command.TxnReader. Values are valid until the batch ends.
 func (d *draft) Get(key string) (rec command.Record, ok bool, err error) {
 	switch rec, changed := d.keys[key]; {

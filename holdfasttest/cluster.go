@@ -29,6 +29,8 @@ type placement struct {
 func (c *Cluster) form() {
 	c.t.Helper()
 	c.must(c.checkOptions())
+	policies, err := c.sitePolicies()
+	c.must(err)
 	dir := c.t.TempDir()
 	c.t.Cleanup(c.close) // this runs before dir is removed
 	for range c.voters {
@@ -52,11 +54,9 @@ func (c *Cluster) form() {
 		c.await("the management token", c.bootstrapACLs)
 	}
 	c.settle()
-	for site, prefixes := range c.prefixes {
-		if len(prefixes) > 0 {
-			_, err := c.Client(Home).SetSitePolicy(context.Background(), command.SitePolicy{Site: site, Prefixes: prefixes})
-			c.must(err)
-		}
+	for _, policy := range policies {
+		_, err := c.Client(Home).SetSitePolicy(context.Background(), policy)
+		c.must(err)
 	}
 
 	for _, n := range c.nodes[c.voters:] {
@@ -66,19 +66,35 @@ func (c *Cluster) form() {
 }
 
 func (c *Cluster) checkOptions() error {
-	if c.voters < 1 {
-		return errors.New("a cluster needs at least one voter")
+	if !slices.Contains([]int{1, 3, 5}, c.voters) {
+		return fmt.Errorf("a new cluster has 1, 3 or 5 voters, not %d", c.voters)
 	}
 	for _, p := range c.remote {
-		needsAllKeys := p.site == Home || p.role == command.RoleLearner
 		switch {
 		case !siterules.NamePattern.MatchString(p.site):
 			return fmt.Errorf("%q is not a valid site name", p.site)
-		case needsAllKeys && len(c.prefixes[p.site]) > 0:
-			return fmt.Errorf("site %s has a voter or a learner, so its edges cannot be limited to prefixes", p.site)
+		case p.site == Home && p.role == command.RoleEdge:
+			return errors.New("the home site cannot have an edge; choose another site, or use Learner")
+		case p.role == command.RoleLearner && len(c.prefixes[p.site]) > 0:
+			return fmt.Errorf("site %s has a learner, so its edges cannot be limited to prefixes", p.site)
 		}
 	}
 	return nil
+}
+
+// sitePolicies returns the policies that holdfast init add would create for the sites with prefixes.
+func (c *Cluster) sitePolicies() (policies []command.SitePolicy, err error) {
+	for site, prefixes := range c.prefixes {
+		if len(prefixes) == 0 {
+			continue
+		}
+		policy, err := siterules.NewEdgePolicy(site, prefixes, nil)
+		if err != nil {
+			return nil, err
+		}
+		policies = append(policies, *policy)
+	}
+	return policies, nil
 }
 
 func (c *Cluster) add(dir string, p placement) {

@@ -1,16 +1,18 @@
 // Package holdfasttest runs real Holdfast nodes inside a Go test. It needs no installed binary, no
 // root and no fixed port, so tests can run in parallel.
 //
-//	cluster := holdfasttest.Start(t, holdfasttest.Edge("shop"))
+//	cluster := holdfasttest.Start(t, holdfasttest.Edge("shop", "config/"))
 //	shop := cluster.Client("shop")
 //	cluster.Cut("shop")  // reads go on and get older, and writes fail
 //	cluster.Heal("shop") // the shop has caught up
 //
 // Each call returns when its effect holds, or fails the test. Only the test that has called Start may change the cluster.
+// A fuzz test starts one cluster with its [testing.F], and can call all methods in its target.
 // The nodes of a site are named SITE-1, SITE-2 and so on. They stop when the test ends, and a failed test prints their logs.
 package holdfasttest
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 
@@ -25,7 +27,7 @@ const Home = "home"
 // An Option adds something to the cluster of [Start]. The zero value adds nothing.
 type Option struct{ apply func(*Cluster) }
 
-// Voters sets the number of voters. Three survive the loss of one.
+// Voters sets the number of voters to 1, 3 or 5. Three survive the loss of one.
 func Voters(n int) Option { return Option{func(c *Cluster) { c.voters = n }} }
 
 // Learner adds a learner at a site. It holds all keys.
@@ -33,7 +35,10 @@ func Learner(site string) Option {
 	return Option{func(c *Cluster) { c.remote = append(c.remote, placement{site, command.RoleLearner}) }}
 }
 
-// Edge adds an edge at a site. The site holds the keys under the prefixes of all its edges, or all keys if there are none.
+// Edge adds an edge at a site other than [Home]. The site holds the keys under the prefixes of all its edges, and may only read
+// them, as with holdfast init add --prefix. To let it write, give it the policy that it has in production, with
+// [client.Client.SetSitePolicy] and then [Cluster.WaitCaughtUp]. A site without prefixes holds and may write
+// all keys, as after holdfast sites set --unrestricted.
 func Edge(site string, prefixes ...string) Option {
 	return Option{func(c *Cluster) {
 		c.remote = append(c.remote, placement{site, command.RoleEdge})
@@ -67,8 +72,18 @@ func Start(t testing.TB, options ...Option) *Cluster {
 		}
 	}
 	c.form()
+	if f, ok := t.(*testing.F); ok {
+		c.t = fuzzTest{f}
+	}
 	return c
 }
+
+// fuzzTest replaces the methods of a testing.F that its target must not call. The target's testing.T is not known here.
+type fuzzTest struct{ testing.TB }
+
+func (fuzzTest) Helper()                           {}
+func (fuzzTest) Logf(format string, args ...any)   { fmt.Printf(format+"\n", args...) }
+func (fuzzTest) Fatalf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }
 
 // Client returns the client of a site's nodes. It has the management token, and is closed when the test ends.
 func (c *Cluster) Client(site string) *client.Client {
@@ -88,6 +103,12 @@ func (c *Cluster) Addresses(site string) (addresses []string) {
 
 // Token returns the management token, or "" without [ACLs]. Create your program's token with [client.Client.PutToken].
 func (c *Cluster) Token() string { return c.token }
+
+// WaitCaughtUp returns when each running node that can reach a leader has all writes that were acknowledged before the call.
+func (c *Cluster) WaitCaughtUp() {
+	c.t.Helper()
+	c.settle()
+}
 
 // Cut lets a site catch up, and then silently drops all traffic between its nodes and those of other sites. Clients
 // still reach all nodes. It returns when the nodes that have lost the leader have noticed, which takes a few seconds.
@@ -118,12 +139,21 @@ func (c *Cluster) Leader() string {
 	return leader
 }
 
-// StopNode lets the nodes catch up, and shuts one down.
+// StopNode lets the nodes catch up, and shuts one down. A leader transfers its leadership first.
 // It returns when the others have a leader again, or have noticed that they cannot have one.
 func (c *Cluster) StopNode(name string) {
 	c.t.Helper()
 	c.settle()
 	c.must(c.named(name).stop())
+	c.settle()
+}
+
+// KillNode is like StopNode, but to clients and other nodes it looks like a crash: all connections of the node end at
+// once, its requests get no response, and a leader is replaced only by an election.
+func (c *Cluster) KillNode(name string) {
+	c.t.Helper()
+	c.settle()
+	c.named(name).kill()
 	c.settle()
 }
 

@@ -8,17 +8,11 @@ import (
 	"os"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
-
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/agent"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/devtools/cutnet"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/feature/teams"
-	"github.com/holdfast-db/holdfast/http"
-	member "github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store/disk"
-	"github.com/holdfast-db/holdfast/store/raftlog"
 	"github.com/holdfast-db/holdfast/transport"
 )
 
@@ -30,8 +24,9 @@ type node struct {
 	log        *os.File
 	client     *client.Client
 
-	cancel context.CancelFunc // nil while the node is stopped
-	exited chan error
+	cancel  context.CancelFunc // nil while the node is stopped
+	exited  chan error
+	sockets *sockets
 }
 
 // newNode returns a stopped node. It has the agent's defaults, except that it tolerates a slow or nearly full disk.
@@ -45,16 +40,10 @@ func newNode(dir, name string, p placement) (*node, error) {
 		return nil, err
 	}
 
-	n.config = agent.Config{
-		Node: name, Site: p.site, Home: p.site == Home, Role: p.role, DataDir: dir,
-		HTTP: n.http.address, AdvertiseHTTP: n.http.address, Raft: n.raft.address, AdvertiseRaft: n.raft.address,
-		Datacenter: "dc1", LogStore: raftlog.WAL, RaftMultiplier: 1, LeaderHoldOff: member.DefaultLeaderHoldOff,
-		MaxValue: command.DefaultMaxValue, History: member.DefaultHistory, SessionTTLMin: http.DefaultSessionTTLMin,
-		OnceRetention: http.DefaultOnceRetention, OnceBytes: http.DefaultOnceBytes, SessionBytes: teams.DefaultSessionBytes,
-		LogRetention: member.DefaultLogRetention, LogOutage: member.DefaultLogOutage,
-		Disk:     disk.Limits{Stall: awaitLimit, Slow: awaitLimit, Reserve: 2 << 20},
-		LogLevel: hclog.Info, Version: "test",
-	}
+	n.config = agent.DefaultConfig(p.role)
+	n.config.Node, n.config.Site, n.config.Home, n.config.DataDir, n.config.Version = name, p.site, p.site == Home, dir, "test"
+	n.config.SetAddresses(n.http.address, n.raft.address)
+	n.config.Disk = disk.Limits{Stall: awaitLimit, Slow: awaitLimit, Reserve: 2 << 20}
 	return n, nil
 }
 
@@ -65,6 +54,7 @@ func (n *node) join(voters []*node) {
 	for _, v := range voters {
 		if v == n {
 			n.config.BootstrapExpect = len(voters)
+			n.config.StartAnyway = true // its ports are new, so no earlier cluster can call
 		} else {
 			n.config.Join = append(n.config.Join, v.config.Raft)
 		}
@@ -82,17 +72,17 @@ func (n *node) start() {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	exited := make(chan error, 1)
-	n.cancel, n.exited = cancel, exited
+	n.cancel, n.exited, n.sockets = cancel, exited, new(sockets)
 	go func() {
-		exited <- agent.Run(ctx, n.config, agent.Host{Listen: n.listen, Between: n.links.Over, Log: n.log})
+		exited <- agent.Run(ctx, n.config, agent.Host{Listen: n.listen, Dial: n.sockets.dial, Between: n.links.Over, Log: n.log})
 	}()
 }
 
 func (n *node) listen(address string) (net.Listener, error) {
 	if address == n.config.HTTP {
-		return n.http.listen()
+		return n.sockets.listen(n.http)
 	}
-	return n.raft.listen()
+	return n.sockets.listen(n.raft)
 }
 
 func (n *node) stop() error {
@@ -105,6 +95,14 @@ func (n *node) stop() error {
 		return fmt.Errorf("%s has failed: %w", n, err)
 	}
 	return nil
+}
+
+// kill stops the node after it has lost all means to tell anyone.
+func (n *node) kill() {
+	if !n.isStopped() {
+		n.sockets.kill()
+		_ = n.stop() // The node may have failed for lack of its ports.
+	}
 }
 
 func (n *node) close() error {
@@ -130,10 +128,7 @@ func (n *node) status() (command.ReplicaStatus, error) {
 	return status, err
 }
 
-// These are values of command.ReplicaStatus.Status.
-const inSync, cutOff = "level", "cut-off"
-
-func (n *node) checkCutOff() error { return n.checkStatus(cutOff) }
+func (n *node) checkCutOff() error { return n.checkStatus(command.ReplicaCutOff) }
 
 func (n *node) checkStatus(want string) error {
 	status, err := n.status()
@@ -153,5 +148,5 @@ func (n *node) checkCaughtUp() error {
 	if _, _, err := n.client.Sessions(ctx, client.Consistent()); err != nil {
 		return err
 	}
-	return n.checkStatus(inSync)
+	return n.checkStatus(command.ReplicaCaughtUp)
 }

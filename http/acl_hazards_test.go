@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/acl"
 )
 
@@ -80,8 +79,7 @@ func TestAdministration_ReportsAndEnforcesEffects(t *testing.T) {
 	var self struct{ AccessorID string }
 	s.json(&self, s.root, "GET", "/v1/acl/token/self", "")
 	token := "acl/token/" + self.AccessorID
-	storeRule(s.n, command.SettingSafeguards, `{"Enforced":true}`)
-	const wider = `{"Prefixes": ["a/", "b/{site}/"]}`
+	const wider = `{"Prefixes": ["a/", "b/{site}"]}` // which also covers sites with longer names
 	for _, test := range []struct {
 		method, path, body string
 		status             int
@@ -90,7 +88,7 @@ func TestAdministration_ReportsAndEnforcesEffects(t *testing.T) {
 		{"PUT", "operator/safeguards", `{}`, 400, "Enforced"},
 		{"PUT", "operator/safeguards", `{"Enforced": true}`, 200, ""},
 		{"PUT", "site-policies/shop-*", `{"Prefixes": ["a/"]}`, 200, ""},
-		{"PUT", "plan/site-policies/shop-*", wider, 200, "b/{site}/"},
+		{"PUT", "plan/site-policies/shop-*", wider, 200, "b/{site}"},
 		{"PUT", "site-policies/shop-*", wider, 409, "allow=expose"},
 		{"PUT", "site-policies/shop-*?allow=expose", wider, 200, ""},
 		{"DELETE", "plan/acl/auth-method/k8s", "", 200, "Effects"},

@@ -54,6 +54,15 @@ func (a *ACL) flags() command.ACLMode {
 // ACLMode returns the mode that the node enforces now. It is empty if the node has no flags, and cannot
 // tell whether the cluster enforces its tokens. The node then serves only requests with a valid token.
 func (s *Server) ACLMode() command.ACLMode {
+	mode := s.configuredACLMode() // also notes a change
+	if s.cfg.ACL.isGuarded() {
+		return command.ACLDeny
+	}
+	return mode
+}
+
+// configuredACLMode is like ACLMode, but ignores ACL.Guarded.
+func (s *Server) configuredACLMode() command.ACLMode {
 	if s.cfg.ACL == nil || s.cfg.ACL.View == nil {
 		return s.cfg.ACL.flags()
 	}
@@ -144,6 +153,9 @@ func (s *Server) latestACLSetting(v command.View) (setting command.ACLSetting, e
 
 // defaultAccess implements acl.Resolver.Default.
 func (s *Server) defaultAccess(v command.View) acl.Access {
+	if s.cfg.ACL.isGuarded() {
+		return acl.Deny
+	}
 	if mode, err := s.modeIn(v); mode == command.ACLAllow && (err == nil || s.cfg.ACL.flags() == mode) {
 		return acl.Write
 	}
@@ -180,8 +192,14 @@ func (x *Exchange) guardRequest(rt *route) error {
 	return err
 }
 
-// ACLFlags returns the mode with which the node was started.
-func (s *Server) ACLFlags() command.ACLMode { return s.cfg.ACL.flags() }
+// ACLFlags returns the mode with which the node was started. ACL.Guarded counts only in a cluster that already denies by
+// default, so that it can keep the cluster's mode from being lowered, but cannot raise it.
+func (s *Server) ACLFlags() command.ACLMode {
+	if s.cfg.ACL.isGuarded() && s.configuredACLMode() == command.ACLDeny {
+		return command.ACLDeny
+	}
+	return s.cfg.ACL.flags()
+}
 
 // errIfEnforcing returns the error for a request that began while ACLs were off, or nil if they are still off.
 func (s *Server) errIfEnforcing() error {

@@ -72,8 +72,14 @@ func (s *Server) askLeaderAboutTokens(ctx context.Context) {
 	case command.ReasonOf(err) == command.ReasonUnknownToken:
 		s.enforcement.ofLeader.Store(leaderChecksTokens)
 		s.log.Warn("the cluster enforces ACLs, so this node serves only requests with a token until the voters have recorded the ACL mode")
-	case (errors.Is(err, command.ErrSessionNotFound) || errors.Is(err, command.ErrForbidden)) && !leads():
+	case ignoresToken(err) && !leads():
 		s.enforcement.ofLeader.Store(leaderIgnoresTokens)
 		s.log.Warn("the cluster has ACL tokens, but its leader does not enforce them, so neither does this node")
 	}
+}
+
+// ignoresToken reports whether the result of renewing a random session with a random token shows that the leader checks no tokens.
+func ignoresToken(err error) bool {
+	isRefusal := errors.Is(err, command.ErrSessionNotFound) || errors.Is(err, command.ErrForbidden)
+	return isRefusal && command.ReasonOf(err) != command.ReasonUnknownToken
 }

@@ -102,7 +102,7 @@ func TestSitePlaceholder_StaysLiteralInRecordsOfEarlierVersions(t *testing.T) {
 	want(t, ask(t, s, "PUT", "/v1/kv/shops/home/a", "v", "X-Consul-Token", "plain"), 200, "true")
 }
 
-func TestSitePlaceholder_IsRejectedIfMisspelledOrUnsupported(t *testing.T) {
+func TestSitePlaceholder_IsRejectedIfMisspelled(t *testing.T) {
 	s := newGuarded(t)
 	put := func(prefix string) string {
 		rules := `key_prefix "` + prefix + `" { policy = "read" }`
@@ -127,9 +127,6 @@ func TestSitePlaceholder_IsRejectedIfMisspelledOrUnsupported(t *testing.T) {
 	check(put("a/{site}-"), "end it with a slash")
 	check(put(`a/\u007bsite}/`), "without escape sequences")
 	check(put("a/{tenant}/"), `"Warnings":["{tenant}`)
-	s.n.level = command.LevelFleets - 1
-	check(put("a/{site}/"), "does not support {site}")
-	check(root("a/{site}/"), "does not support {site}")
 }
 
 func TestSitePlaceholder_IsRejectedInTheTokenOfAJob(t *testing.T) {

@@ -20,7 +20,7 @@ import (
 )
 
 func (v fakeView) Members() ([]command.Member, error) {
-	return append([]command.Member{{ID: "n1-00", Name: "n1", Version: "0.1", Level: v.n.level}}, v.n.others...), nil
+	return append([]command.Member{{ID: "n1-00", Name: "n1", Version: "0.1", Level: v.n.protocol}}, v.n.others...), nil
 }
 
 // guarded is a test server with ACLs turned on. root is the secret of its bootstrap token.
@@ -302,10 +302,6 @@ func TestACLRoutes_ManageTokensPoliciesAndRoles(t *testing.T) {
 			}
 		}
 	}
-	s.n.level = 2
-	if w := ask(t, s, "PUT", "/v1/acl/token", "{}", "X-Consul-Token", s.root); w.Code != 500 || !strings.Contains(w.Body.String(), "which does not support ACL tokens") {
-		t.Errorf("with a member that knows no tokens: %d %s", w.Code, w.Body)
-	}
 }
 
 // guardedInstant is an instant node that also stores tokens.
@@ -371,10 +367,11 @@ func TestToken_LearnsNothingAboutHiddenKeys(t *testing.T) {
 	s := newGuarded(t)
 	want(t, ask(t, s, "PUT", "/v1/kv/other/1", "v", "X-Consul-Token", s.root), 200, "true")
 	team, _ := s.token(`key_prefix "app/" { policy = "write" }`)
+	lastWrite := ask(t, s, "PUT", "/v1/kv/third", "v", "X-Consul-Token", s.root).Header().Get("X-Consul-Index")
 	for _, folder := range []string{"other/", "none/"} {
 		w := ask(t, s, "GET", "/v1/kv/"+folder+"?keys", nil, "X-Consul-Token", team)
 		want(t, w, 404, "")
-		wantHeaders(t, w, "X-Consul-Index", "1")
+		wantHeaders(t, w, "X-Consul-Index", lastWrite)
 	}
 	w := ask(t, s, "PUT", "/v1/bulk/", `{"key":"app/1"}{"key":"other/1"}{"key":"app/2"}`, "X-Consul-Token", team)
 	if !strings.Contains(w.Body.String(), `Record 2 (\"other/1\"): Permission denied`) {

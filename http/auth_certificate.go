@@ -96,7 +96,7 @@ func (tok *requestToken) surelyAllowed(rt *route) bool {
 			return who.May(access, acl.Key, x.PathArg())
 		}
 		fallthrough
-	case "/v1/bulk", "/v1/changes":
+	case "/v1/bulk", "/v1/changes", "/v1/deploy":
 		return who.DecideTree(access, acl.Key, x.PathArg()).Allowed
 	case "/v1/txn":
 		return who.DecideTree(access, acl.Key, "").Allowed

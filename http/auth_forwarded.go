@@ -118,11 +118,7 @@ func (s *Server) isFirstBootstrap(ctx context.Context, f *provenance.Forwarded) 
 
 // awaitsBootstrap reports whether the local state shows that the first token has yet to be created.
 func awaitsBootstrap(ctx context.Context, store guard.Store) bool {
-	var first uint64
-	_, err := store.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (err error) {
-		first, err = acl.Bootstrapped(v)
-		return err
-	})
+	first, err := command.ReadWith(ctx, store, command.ReadStale, func(v command.View) (uint64, error) { return acl.Bootstrapped(v) })
 	return err == nil && first == 0
 }
 
@@ -178,7 +174,7 @@ func (s *Server) mayForward(ctx context.Context, who *acl.Identity, f *provenanc
 			who.Accessor, command.SitePlaceholder, f.Node)
 	}
 
-	g := &guard.Guard{Unguarded: s.unguarded, Strict: s.cfg.Strict}
+	g := &guard.Guard{Unguarded: s.unguarded}
 	g.SetIdentity(who)
 	if f.Proof != nil && f.Proof.Operator {
 		if err := g.Need(acl.Write, acl.Operator, ""); err != nil {

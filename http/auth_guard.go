@@ -46,6 +46,8 @@ type ACL struct {
 	Default acl.Access
 	// Optional is set if the node enforces ACLs only while the cluster does. Default is then ignored.
 	Optional bool
+	// Guarded makes the node deny by default, whatever its flags and its cluster's mode are.
+	Guarded bool
 	// View, if set, returns the local state, from which the node learns the cluster's mode. Enforcing
 	// must then be set too. It is called before the node checks its first token, and may be called again.
 	View      func() (command.View, error)
@@ -96,7 +98,7 @@ func (x *Exchange) authorize(rt *route) error {
 		return nil
 	}
 	tok := &x.token
-	tok.guard.Unguarded, tok.guard.Client, tok.x, tok.guard.Strict = x.s.unguarded, tok, x, x.s.cfg.Strict
+	tok.guard.Unguarded, tok.guard.Client, tok.x = x.s.unguarded, tok, x
 	// The guard is set before the checks, so that the audit log can name a rejected token.
 	x.guard, x.ownStore.next, x.ownStore.checks = &tok.guard, &tok.guard, byGuard
 	if err := tok.Identify(); err != nil {

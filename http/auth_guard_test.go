@@ -119,11 +119,12 @@ func TestGuard_HidesPastRevisionsOfHiddenPrefix(t *testing.T) {
 	s := newGuarded(t)
 	put(s.n, "other/1", "v")
 	put(s.n, "app/1", "v")
+	lastWrite := fmt.Sprint(s.n.revision)
 	team, _ := s.token(`key_prefix "app/" { policy = "read" }`)
 	for _, folder := range []string{"other/", "none/"} {
 		w := ask(t, s, "GET", fmt.Sprint("/v1/kv/", folder, "?keys&rev=", s.n.revision), nil, "X-Consul-Token", team)
 		want(t, w, 404, "")
-		wantHeaders(t, w, "X-Consul-Index", "1")
+		wantHeaders(t, w, "X-Consul-Index", lastWrite)
 	}
 }
 

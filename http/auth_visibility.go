@@ -28,8 +28,12 @@ func (x *Exchange) MarkFiltered() {
 func (x *Exchange) markRules(prefix string) {
 	if !x.MayReadTree(prefix) {
 		x.MarkFiltered()
-		x.SetHeader("X-Holdfast-Rules", rulesID(x.guard.Identity().Authorizer, x.Root()+prefix))
+		x.rulesHeader(prefix)
 	}
+}
+
+func (x *Exchange) rulesHeader(prefix string) {
+	x.SetHeader("X-Holdfast-Rules", rulesID(x.guard.Identity().Authorizer, x.Root()+prefix))
 }
 
 // rulesID identifies the rules that hide keys under prefix. It is empty if there are none.

@@ -200,10 +200,10 @@ func TestBulkUpload_EndsWhileIdleWhenTokenIsDeleted(t *testing.T) {
 func TestJobs_HideKeysThatTheTokenMayNotRead(t *testing.T) {
 	s := newGuarded(t)
 	s.n.jobs = FakeJobs{all: []command.Job{
-		{JobSpec: command.JobSpec{ID: "open", From: command.Endpoint{Prefix: "shop/prices/"}, Keys: []string{"apple"}}},
+		{ID: "open", From: command.Endpoint{Prefix: "shop/prices/"}, Keys: []string{"apple"}},
 		{
-			JobSpec:     command.JobSpec{ID: "closed", From: command.Endpoint{Prefix: "vault/"}, Keys: []string{"pin"}},
-			JobProgress: command.JobProgress{State: command.JobFailed, Problem: "vault/pin is too large", Counts: command.JobCounts{Bytes: 4711}},
+			ID: "closed", From: command.Endpoint{Prefix: "vault/"}, Keys: []string{"pin"},
+			State: command.JobFailed, Problem: "vault/pin is too large", Counts: command.JobCounts{Bytes: 4711},
 		},
 	}}
 	monitor, _ := s.token(shopReader + ` operator = "read"`)

@@ -148,7 +148,7 @@ func BenchmarkIdle(b *testing.B) {
 	for _, server := range []struct{ name, field string }{{"fastconn", ""}, {"net-http", "X-Unknown: 1\r\n"}} {
 		b.Run(server.name, func(b *testing.B) {
 			l, _ := listen(b, newTestServer(b, newInstant()))
-			request := "GET /v1/kv/app/config/key HTTP/1.1\r\nHost: h\r\n" + server.field + "\r\n"
+			request := "GET /v1/kv/app/config/key HTTP/1.1\r\nHost: localhost\r\n" + server.field + "\r\n"
 			reply := make([]byte, 4096)
 			before := memoryInUse()
 			for b.Loop() {
@@ -250,7 +250,7 @@ func BenchmarkAccounting(b *testing.B) {
 			ctx := withConn(b.Context(), s.openConns.add(nil, nil))
 			x := &Exchange{s: s, guard: &guard.Guard{}, Request: httptest.NewRequestWithContext(ctx, method, keyPath, nil), start: time.Now()}
 			x.guard.SetIdentity(who)
-			rt, put, reply := &route{rule: RuleData, Options: Options{fast: true}}, &command.Put{Key: "app/config/key", Value: []byte(body)}, make([]byte, 4096)
+			rt, put, reply := &route{rule: RuleData, fast: true}, &command.Put{Key: "app/config/key", Value: []byte(body)}, make([]byte, 4096)
 			var whole, accounting time.Duration
 			for b.Loop() {
 				began := time.Now()

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/command/keyrecord"
 	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/edgeinfo"
+	"github.com/holdfast-db/holdfast/internal/effect"
 )
 
 // fakeEdge presents a fakeNode as an edge that holds a subset of its keys. The fakeNode's mutex
@@ -42,6 +43,11 @@ func (e *fakeEdge) CheckSession(_ context.Context, id string) error {
 		return command.ErrOutsideSubset
 	}
 	return nil
+}
+
+// ReviewRenaming stands for a member that is too old for the query.
+func (*fakeEdge) ReviewRenaming(context.Context, effect.Question) ([]effect.Verdict, error) {
+	return nil, command.ErrNotOnEdge
 }
 
 func (e *fakeEdge) Served() command.Subset { return e.ReplicaStatus().Edge.Subset }
@@ -135,7 +141,7 @@ type fakeRegistry struct {
 // edgeAt returns an edge that is in sync. Its site is the part of its name before the dot.
 func edgeAt(name, upstream string, applied uint64) command.Edge {
 	site, _, _ := strings.Cut(name, ".")
-	return command.Edge{Name: name, Site: site, EdgeReport: command.EdgeReport{ID: name, State: command.EdgeLevel, Upstream: upstream, Applied: applied}}
+	return command.Edge{Name: name, Site: site, ID: name, State: command.EdgeLevel, Upstream: upstream, Applied: applied}
 }
 
 func (r *fakeRegistry) use(c *Config) { c.Edges = r }

@@ -266,7 +266,7 @@ func TestEdge_GuardsCopiesOfKeysOfUnknownSessions(t *testing.T) {
 		if res := ask(t, s, "PUT", path, strings.NewReader(body), command.HeaderKeepTTLs, "true"); res.Code != 409 {
 			t.Errorf("%s: %d %s", path, res.Code, res.Body)
 		}
-		if res := ask(t, s, "PUT", path, strings.NewReader(body)); !strings.Contains(res.Body.String(), `"MaybeEphemeral":"in/`) {
+		if res := ask(t, s, "PUT", path+"?allow=lifetime", strings.NewReader(body)); !strings.Contains(res.Body.String(), `"MaybeEphemeral":"in/`) {
 			t.Errorf("%s: %d %s", path, res.Code, res.Body)
 		}
 	}

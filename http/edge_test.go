@@ -179,8 +179,7 @@ func TestAwait_WaitsForEdgeSites(t *testing.T) {
 				r.edges[0].Applied = 1
 			})
 			w := ask(t, newTestServer(t, n, r.use), "PUT", "/v1/kv/a?await="+await, "v")
-			want(t, w, 200, "true")
-			if h := w.Header(); h.Get("X-Holdfast-Missing-Sites") != missing || (h.Get("X-Holdfast-Await") == "") != (missing == "") {
+			if h := w.Header(); h.Get("X-Holdfast-Missing-Sites") != missing || (w.Code == 200) != (missing == "") {
 				t.Errorf("%s: %v", await, h)
 			}
 		})
@@ -224,7 +223,7 @@ func TestApplied_StaysBoundedWithManySites(t *testing.T) {
 
 func TestSitePolicy_KeepsPrefixesFromSitesWithMembers(t *testing.T) {
 	n := newFakeNode()
-	n.others = []command.Member{{Name: "e1", Site: "shop-hq", Level: command.LevelSites}}
+	n.others = []command.Member{{Name: "e1", Site: "shop-hq", Level: command.Protocol}}
 	n.propose = func(_ context.Context, c command.Command) (command.Result, error) {
 		return n.apply(c), nil
 	}
@@ -234,8 +233,6 @@ func TestSitePolicy_KeepsPrefixesFromSitesWithMembers(t *testing.T) {
 		wantCode(t, method+" "+name, ask(t, s, method, "/v1/site-policies/"+name, body, "Accept", "application/json"), status, text)
 	}
 	const subset = `{"Prefixes": ["config/"]}`
-	step("PUT", "depot-*", subset, 500, "command_level")
-	n.others[0].Level = command.LevelEdges
 	step("PUT", "depot-*", subset, 200, "true")
 	step("PUT", "depot-*", `{"Prefixes": ["depots/${site}/"]}`, 400, "write {site}")
 	step("PUT", "shop-*", subset, 400, "holdfast sites set shop-hq --unrestricted")
@@ -243,7 +240,7 @@ func TestSitePolicy_KeepsPrefixesFromSitesWithMembers(t *testing.T) {
 	step("PUT", "shop-hq", `{"Unrestricted": true}`, 200, "true")
 	step("PUT", "shop-*", subset, 200, "true")
 	step("DELETE", "shop-hq", "", 400, "policy shop-* would apply to site shop-hq")
-	step("DELETE", "shop-*", "", 200, "true")
+	step("DELETE", "shop-*?allow=expose", "", 200, "true")
 	step("DELETE", "shop-hq", "", 200, "true")
 }
 

@@ -40,6 +40,12 @@ func (x *Exchange) Review(find func(*command.Plan) error, accepted ...command.Ef
 	return x.ReviewIn(nil, find, accepted...)
 }
 
+// Allows reports whether the request's allow parameter names kind.
+func (x *Exchange) Allows(kind command.EffectKind) bool {
+	allowed, _, _ := x.allowedEffects()
+	return allowed.Has(kind)
+}
+
 // AsksForEffects reports whether the request is a dry run, or has the allow parameter. No released client sends either.
 func (x *Exchange) AsksForEffects() bool {
 	_, asked, _ := x.allowedEffects()

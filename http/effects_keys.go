@@ -2,10 +2,13 @@ package http
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/acl"
@@ -25,15 +28,8 @@ func (s *Server) planKeys(x *Exchange) error {
 	if err := DecodeStrictly(body, &c); err != nil {
 		return BadRequest("Failed to parse body: " + err.Error())
 	}
-	source := cmp.Or(c.Source, &command.BulkSource{})
-	if err := cmp.Or(CheckKey(c.Prefix), CheckKey(source.Prefix), CheckKey(source.Root)); err != nil {
-		return err
-	}
-	if i := slices.IndexFunc(c.Keys, func(k command.BulkKey) bool { return !strings.HasPrefix(k.Key, c.Prefix) }); i >= 0 {
-		return BadRequest(fmt.Sprintf("Invalid request: key %d does not begin with Prefix", i+1))
-	}
-	if who := x.Identity(); who != nil && !who.MayUnder(acl.Read, who.Root+c.Prefix) {
-		if err := x.guard.Need(acl.Read, acl.Key, who.Root+c.Prefix); err != nil {
+	for _, change := range append([]command.BulkChange{c}, c.Renamed...) {
+		if err := x.checkBulkChange(change); err != nil {
 			return err
 		}
 	}
@@ -45,9 +41,67 @@ func (s *Server) planKeys(x *Exchange) error {
 			}
 		}
 		err := x.BulkEffects(p, c)
+		for some := range slices.Chunk(c.Renamed, renamingsAtOnce) {
+			if err == nil {
+				err = x.addExposures(p, some)
+			}
+		}
 		x.noteSiteLosses(p, deletes)
 		return err
 	})
+}
+
+// checkBulkChange validates c, and authorizes the client to learn its effects.
+func (x *Exchange) checkBulkChange(c command.BulkChange) error {
+	source := cmp.Or(c.Source, &command.BulkSource{})
+	if err := cmp.Or(CheckKey(c.Prefix), CheckKey(source.Prefix), CheckKey(source.Root)); err != nil {
+		return err
+	}
+	if i := slices.IndexFunc(c.Keys, func(k command.BulkKey) bool { return !strings.HasPrefix(k.Key, c.Prefix) }); i >= 0 {
+		return BadRequest(fmt.Sprintf("Invalid request: key %d does not begin with Prefix", i+1))
+	}
+	return x.needSomeKeyUnder(c.Prefix)
+}
+
+// needSomeKeyUnder returns an error unless the client may read at least one key under prefix.
+func (x *Exchange) needSomeKeyUnder(prefix string) error {
+	if who := x.Identity(); who != nil && !who.MayUnder(acl.Read, who.Root+prefix) {
+		return x.guard.Need(acl.Read, acl.Key, who.Root+prefix)
+	}
+	return nil
+}
+
+// renamingsAtOnce is the number of renamings that a request holds in memory, and about which an edge asks in one round trip.
+const renamingsAtOnce = 256
+
+// addExposures adds the effects of the kind expose for some changes. It must follow a consistent read.
+func (x *Exchange) addExposures(p *command.Plan, changes []command.BulkChange) error {
+	caller, err := x.caller()
+	if err != nil {
+		return err
+	}
+	mirrors, err := x.sendingMirrors(command.ReadStale)
+	renamings := make([]*effect.Renaming, len(changes))
+	var verdicts errgroup.Group
+	for i := 0; i < len(changes) && err == nil; i++ {
+		if from, to := caller.Prefixes(changes[i]); from != to {
+			r := &effect.Renaming{From: from, To: to, Mirrors: mirrors}
+			renamings[i] = r
+			if err = x.readRules(r); err == nil {
+				ctx := x.Context()
+				verdicts.Go(func() error { return x.s.addVerdicts(ctx, r) })
+			}
+		}
+	}
+	err = cmp.Or(verdicts.Wait(), err)
+	for i := 0; i < len(changes) && err == nil; i++ {
+		err = x.findInView(p, command.ReadStale, func(v command.View) (command.Plan, error) {
+			found, err := caller.Bulk(v, changes[i], renamings[i])
+			found.Effects = slices.DeleteFunc(found.Effects, func(e command.Effect) bool { return e.Kind != command.EffectExpose })
+			return found, err
+		})
+	}
+	return err
 }
 
 // noteSiteLosses names the sites that lose keys in the plan of a dry run. That is only information, so it ignores errors.
@@ -77,14 +131,19 @@ func (s *Server) edgeSite() string {
 // BulkEffects adds the effects of a change to p. It must be called outside any view, like the functions below.
 func (x *Exchange) BulkEffects(p *command.Plan, c command.BulkChange) error {
 	caller, err := x.caller()
-	var renaming *effect.Renaming
-	if from, to := caller.Prefixes(c); from != to && err == nil {
-		renaming, err = x.renaming(command.ReadConsistent, from, to, c.Source.Moved)
-	}
 	if err != nil {
 		return err
 	}
-	return x.findInView(p, command.ReadConsistent, func(v command.View) (command.Plan, error) { return caller.Bulk(v, c, renaming) })
+	var renaming *effect.Renaming
+	find := func(v command.View) (command.Plan, error) { return caller.Bulk(v, c, renaming) }
+	if err := x.findInView(p, command.ReadConsistent, find); !errors.Is(err, effect.ErrNeedsRenaming) {
+		return err
+	}
+	from, to := caller.Prefixes(c)
+	if renaming, err = x.renaming(command.ReadStale, from, to, c.Source.Moved); err != nil {
+		return err
+	}
+	return x.findInView(p, command.ReadStale, find)
 }
 
 // CopyEffects adds the effects of copying or moving all present and future keys from one prefix of this cluster to
@@ -170,21 +229,47 @@ func (x *Exchange) caller() (c effect.Caller, err error) {
 
 // renaming returns the rules for two full prefixes.
 func (x *Exchange) renaming(mode command.ReadMode, from, to string, move bool) (r *effect.Renaming, err error) {
-	r = &effect.Renaming{From: from, To: to, Move: move, EdgeSite: x.s.edgeSite()}
-	hasJobs := false // Listing them takes a round trip to the leader.
-	if _, err := x.s.unguarded.Read(x.Context(), command.ReadOptions{Mode: mode}, func(v command.View) error {
-		return v.Settings(command.SettingsOfJobs, "", func(command.Setting) bool { hasJobs = true; return false })
-	}); err != nil {
+	r = &effect.Renaming{From: from, To: to, Move: move}
+	if r.Mirrors, err = x.sendingMirrors(mode); err != nil {
 		return nil, err
 	}
-	if hasJobs && !x.s.IsEdge() {
-		if r.Mirrors, err = x.s.Jobs(x.Context()); err != nil {
-			return nil, err
-		}
-		r.Mirrors = slices.DeleteFunc(r.Mirrors, func(j command.Job) bool { return !j.MirrorsFromHere() })
+	if err := x.readRules(r); err != nil {
+		return nil, err
 	}
+	return r, x.s.addVerdicts(x.Context(), r)
+}
+
+// sendingMirrors returns the running mirrors that read from this cluster. An edge knows of none.
+func (x *Exchange) sendingMirrors(mode command.ReadMode) ([]command.Job, error) {
+	hasJobs := false // Listing them takes a round trip to the leader.
+	_, err := x.s.unguarded.Read(x.Context(), command.ReadOptions{Mode: mode}, func(v command.View) error {
+		return v.Settings(command.SettingsOfJobs, "", func(command.Setting) bool { hasJobs = true; return false })
+	})
+	if err != nil || !hasJobs || x.s.IsEdge() {
+		return nil, err
+	}
+	jobs, err := x.s.Jobs(x.Context())
+	return slices.DeleteFunc(jobs, func(j command.Job) bool { return !j.MirrorsFromHere() }), err
+}
+
+// readRules completes r with the caller and the rules that this node knows.
+func (x *Exchange) readRules(r *effect.Renaming) (err error) {
+	r.EdgeSite = x.s.edgeSite()
 	if r.Caller, err = x.caller(); err == nil {
 		_, err = x.s.unguarded.Read(x.Context(), command.ReadOptions{Mode: command.ReadStale}, r.ReadRules)
 	}
-	return r, err
+	return err
+}
+
+// addVerdicts has a member complete r, if this node is an edge.
+func (s *Server) addVerdicts(ctx context.Context, r *effect.Renaming) error {
+	if !s.IsEdge() {
+		return nil
+	}
+	verdicts, err := s.cfg.Edge.ReviewRenaming(ctx, effect.Question{From: r.From, To: r.To, Move: r.Move, Mode: r.Mode})
+	if errors.Is(err, command.ErrNotOnEdge) { // The plan says that it is incomplete.
+		return nil
+	}
+	r.AddVerdicts(verdicts)
+	return err
 }

@@ -80,11 +80,11 @@ func TestKeyRoutes_ReportRefuseAndAcceptEffects(t *testing.T) {
 					t.Errorf("%q: %d %s after %d writes", query, w.Code, w.Body, writes)
 				}
 			}
-			try("", false)
-			try("&allow=none", c.kinds != "none")
-			storeRule(n, command.SettingSafeguards, `{"Enforced":true}`)
 			try("", c.kinds != "none" && method != "DELETE" && path != "txn?")
 			try("&allow="+c.kinds, false)
+			storeRule(n, command.SettingSafeguards, `{"Enforced":false}`)
+			try("", false)
+			try("&allow=none", c.kinds != "none")
 		})
 	}
 }
@@ -216,15 +216,5 @@ func TestDryRun_OfTheGoClientWritesNothing(t *testing.T) {
 	}
 	if p, err := c.PlanKeys(t.Context(), large); err != nil || len(p.Effects) != 1 || p.Effects[0].Count != keys {
 		t.Errorf("a change in several requests: %v, %v", p, err)
-	}
-}
-
-func TestSafeguards_AreNotEnforcedWhileAMemberIsOlder(t *testing.T) {
-	s := newLoginServer(t)
-	for level, accepted := range map[uint32]bool{command.LevelLockRules - 1: false, command.LevelLockRules: true} {
-		s.n.level = level
-		if w := ask(t, s, "PUT", "/v1/operator/safeguards", `{"Enforced":true}`, "X-Consul-Token", s.root); (w.Code == 200) != accepted {
-			t.Errorf("protocol version %d: %d %s", level, w.Code, w.Body)
-		}
 	}
 }

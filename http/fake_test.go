@@ -31,7 +31,7 @@ type fakeNode struct {
 
 	mu       sync.Mutex
 	setting  []byte                     // the autopilot setting; nil if never set
-	level    uint32                     // the member's protocol version
+	protocol uint32                     // the member's protocol version
 	others   []command.Member           // further members
 	settings map[string]command.Setting // written by SettingsChange
 	changed  uint64                     // number of setting changes
@@ -86,7 +86,7 @@ type fakeNode struct {
 
 func newFakeNode() *fakeNode {
 	return &fakeNode{
-		level:    command.Level,
+		protocol: command.Protocol,
 		settings: map[string]command.Setting{},
 		records:  map[string]command.Record{},
 		deleted:  map[string]uint64{},

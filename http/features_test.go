@@ -1,6 +1,9 @@
 package http_test
 
 import (
+	"os"
+	"testing"
+
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/backup"
 	"github.com/holdfast-db/holdfast/feature/copying"
@@ -11,7 +14,10 @@ import (
 	"github.com/holdfast-db/holdfast/feature/security"
 	"github.com/holdfast-db/holdfast/feature/teams"
 	"github.com/holdfast-db/holdfast/http"
+	"github.com/holdfast-db/holdfast/internal/testutil/openapitest"
 )
+
+func TestMain(m *testing.M) { os.Exit(openapitest.Checked(m).Run()) }
 
 // The tests of this package cover the whole API, so their servers have all features.
 func init() {

@@ -125,7 +125,7 @@ func (s *Server) getKey(x *Exchange) error {
 	if err != nil {
 		return x.FailRead(&info, err)
 	}
-	if opts.Mode == command.ReadConsistent {
+	if opts.Mode == command.ReadConsistent || (opts.Mode == command.ReadDefault && s.readiness.readyVoter.Load()) {
 		s.barriers.noteRead(x.start)
 	}
 
@@ -136,7 +136,11 @@ func (s *Server) getKey(x *Exchange) error {
 	if x.read.found && !listing {
 		x.SetHeader("Etag", tag)
 	}
-	if listing && x.guard != nil {
+	if listing {
+		x.historyHeader(&info)
+	}
+	if listing && !x.MayReadTree(key) {
+		x.rulesHeader(key)
 		x.markHiddenKeys(key, cmp.Or(x.read.past, info.Revision))
 	}
 	if x.read.more {

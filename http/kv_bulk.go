@@ -657,7 +657,8 @@ func (up *upload) finish(failure error) {
 	}
 	b := up.line()
 	if failure == nil && up.waits.Wanted() {
-		b = appendFieldsOf(b, up.x.Await(up.waits, up.newest.Revision))
+		awaited := up.x.Await(up.waits, up.newest.Revision)
+		b, failure = appendFieldsOf(b, awaited), awaited.Err(up.newest.Revision)
 	}
 	if up.notes != (command.ImportNotes{}) {
 		b = appendFieldsOf(b, up.notes)

@@ -3,10 +3,11 @@ package http
 import (
 	"bytes"
 	"encoding/base64"
-	"encoding/json"
+	"encoding/json/jsontext"
 	"io"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
@@ -29,55 +30,21 @@ type pair struct {
 
 // pairFields lists the known fields of a record. Besides the fields of pair, it has the read-only
 // fields that GET /v1/kv returns, which an upload ignores.
-var pairFields = bytes.Fields([]byte("key flags value ttl ephemeral maybe_ephemeral partial acl_mode more_records namespace partition LockIndex CreateIndex ModifyIndex Session Expires"))
+var pairFields = strings.Fields("key flags value ttl ephemeral maybe_ephemeral partial acl_mode more_records namespace partition LockIndex CreateIndex ModifyIndex Session Expires")
 
-// noValue is a sentinel for a record that has no value field at all, as opposed to a null value. It
-// is recognized by its address.
-var noValue = []byte{0}
-
-func (p *pair) hasValue() bool { return len(p.Value) != 1 || &p.Value[0] != &noValue[0] }
-
-// unknownField returns the first top-level field of object that is not in known. object must be
-// valid JSON. This scan exists because a decoder with DisallowUnknownFields is three times slower.
-func unknownField(object []byte, known [][]byte) (name string, found bool) {
-	for i, depth := 0, 0; i < len(object); i++ {
-		switch object[i] {
-		case '{', '[':
-			depth++
-		case '}', ']':
-			depth--
-		case '"':
-			begin := i
-			for i++; object[i] != '"'; i++ {
-				if i += plainLen(object[i:]); object[i] == '"' {
-					break
-				}
-				i++ // skip the escaped character
-			}
-			if depth != 1 || !isName(object[i+1:]) {
-				continue
-			}
-			field := object[begin+1 : i]
-			if bytes.IndexByte(field, '\\') >= 0 {
-				_ = json.Unmarshal(object[begin:i+1], &name) // cannot fail for valid JSON
-				field = []byte(name)
-			}
-			if !slices.ContainsFunc(known, func(k []byte) bool { return bytes.EqualFold(k, field) }) {
-				return string(field), true
-			}
+// misspelledValue returns the first unknown field of a record that has no value field. object must be valid JSON.
+func misspelledValue(object []byte) (name string, found bool) {
+	d := jsontext.NewDecoder(bytes.NewBuffer(object), jsontext.AllowDuplicateNames(true))
+	for _, _ = d.ReadToken(); d.PeekKind() == '"'; _ = d.SkipValue() {
+		token, _ := d.ReadToken()
+		switch field := token.String(); {
+		case strings.EqualFold(field, "value"):
+			return "", false
+		case !found && !slices.ContainsFunc(pairFields, func(known string) bool { return strings.EqualFold(known, field) }):
+			name, found = field, true
 		}
 	}
-	return "", false
-}
-
-// isName reports whether a JSON string is a field name, given the bytes that follow it.
-func isName(after []byte) bool {
-	for _, c := range after {
-		if c > ' ' {
-			return c == ':'
-		}
-	}
-	return false
+	return name, found
 }
 
 // recordReader reads the records of a bulk upload from either one JSON array or a sequence of JSON
@@ -113,18 +80,16 @@ func (rr *recordReader) next() (p pair, err error) {
 	if p, ok := scanPair(object); ok {
 		return p, nil
 	}
-	p.Value = noValue
 	if err := Decode(object, &p); err != nil {
 		return pair{}, BadRequest("cannot decode the record: " + err.Error())
 	}
-	if !p.hasValue() {
+	if p.Value == nil {
 		// A record may omit an empty value. But if it has an unknown field, the value may be
 		// misspelled, and accepting the record would erase the key's value.
-		if name, found := unknownField(object, pairFields); found {
+		if name, found := misspelledValue(object); found {
 			return p, BadRequest("the record has no value, and has the unknown field " + strconv.Quote(name)).
 				Advise("the fields of a record are key, flags, value and ttl")
 		}
-		p.Value = nil
 	}
 	if p.Session != nil && p.Session != "" && !p.Ephemeral {
 		p.MaybeEphemeral = true
@@ -162,8 +127,6 @@ func (rr *recordReader) object() ([]byte, error) {
 			rr.marked++
 			rr.start++
 			continue
-		case !rr.begun && seemsUTF16(rr.buf[rr.start:rr.end]):
-			return nil, BadRequest(errUTF16.Error())
 		case c == '[' && !rr.begun:
 			rr.begun, rr.array = true, true
 			rr.start++

@@ -71,7 +71,7 @@ func TestPutBulk_AcceptsConsulExportAndNDJSON(t *testing.T) {
 			"with its end": iotest.DataErrReader,
 		} {
 			n := newFakeNode()
-			w := ask(t, newTestServer(t, n), "PUT", "/v1/bulk/in/", r(strings.NewReader(body)))
+			w := ask(t, newTestServer(t, n), "PUT", "/v1/bulk/in/?allow=lifetime", r(strings.NewReader(body)))
 			ps := lines(t, w.Body.String())
 			last := ps[len(ps)-1]
 			if w.Code != 200 || last.Done != 2 || last.Errors == nil || len(last.Errors) != 0 || last.Index != n.revision {
@@ -111,8 +111,8 @@ func TestPutBulk_RejectsInvalidRecords(t *testing.T) {
 		{`{"key":"a/../b"}`, 400, `Record 1 ("a/../b"): Invalid key`, codeBadRequest},
 		{`{"key":"a\u0000"}`, 400, `Record 1 ("a\x00"): Invalid key: control`, codeBadRequest},
 		{`{"key":"` + strings.Repeat("k", 2049) + `"}`, 400, `Record 1 ("kkkk`, codeBadRequest},
-		{`{"key":"a","value":"not base64"}`, 400, `Record 1: cannot decode the record: illegal base64`, codeBadRequest},
-		{`{"key":"a","value":"aGVsbG8"}`, 400, `Record 1: cannot decode the record: illegal base64`, codeBadRequest},
+		{`{"key":"a","value":"not base64"}`, 400, `Record 1: cannot decode the record: value: string where a base64 string is expected`, codeBadRequest},
+		{`{"key":"a","value":"aGVsbG8"}`, 400, `Record 1: cannot decode the record: value: string where a base64 string is expected`, codeBadRequest},
 		{`{"key":"a","flags":-1}`, 400, `Record 1: cannot decode the record`, codeBadRequest},
 		{`{"key":"a","flags":1.5}`, 400, `Record 1: cannot decode the record`, codeBadRequest},
 		{`{"key":"a","ns":1,}`, 400, `Record 1: cannot decode the record`, codeBadRequest},
@@ -396,8 +396,8 @@ func TestPutBulk_ReusesConnectionOnlyAfterCompleteBody(t *testing.T) {
 	l, _ := listen(t, newTestServer(t, n))
 	c := dial(t, l)
 	in := bufio.NewReader(c)
-	const get = "GET /v1/kv/a?raw HTTP/1.1\r\nHost: h\r\n\r\n"
-	_, _ = io.WriteString(c, "PUT /v1/bulk/ HTTP/1.1\r\nHost: h\r\nContent-Length: 27\r\n\r\n{\"key\":\"a\",\"value\":\"eA==\"}\n"+get)
+	const get = "GET /v1/kv/a?raw HTTP/1.1\r\nHost: localhost\r\n\r\n"
+	_, _ = io.WriteString(c, "PUT /v1/bulk/ HTTP/1.1\r\nHost: localhost\r\nContent-Length: 27\r\n\r\n{\"key\":\"a\",\"value\":\"eA==\"}\n"+get)
 	for i := range 2 {
 		res, err := nethttp.ReadResponse(in, nil)
 		if err != nil || res.StatusCode != 200 {
@@ -406,7 +406,7 @@ func TestPutBulk_ReusesConnectionOnlyAfterCompleteBody(t *testing.T) {
 		_, _ = io.Copy(io.Discard, res.Body)
 	}
 	// The rest of a malformed upload must not be parsed as a request.
-	_, _ = io.WriteString(c, "PUT /v1/bulk/ HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n"+get)
+	_, _ = io.WriteString(c, "PUT /v1/bulk/ HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n"+get)
 	res, err := nethttp.ReadResponse(in, nil)
 	if err != nil || res.StatusCode != 400 {
 		t.Fatalf("%+v %v", res, err)
@@ -491,11 +491,7 @@ func FuzzRecords(f *testing.F) {
 			}
 		}
 		whole, bytewise := read(strings.NewReader(in)), read(iotest.OneByteReader(strings.NewReader(in)))
-		if whole[0] == errUTF16.Error() { // a single byte does not reveal the encoding, so the reason may differ
-			if p, err := newRecordReader(iotest.OneByteReader(strings.NewReader(in)), 1<<20, func() {}).next(); err == nil || err == io.EOF {
-				t.Fatalf("UTF-16 was read as %+v, %v", p, err)
-			}
-		} else if fmt.Sprint(whole) != fmt.Sprint(bytewise) {
+		if fmt.Sprint(whole) != fmt.Sprint(bytewise) {
 			t.Fatalf("%q and %q", whole, bytewise)
 		}
 	})

@@ -255,10 +255,7 @@ func (s *Server) getChanges(x *Exchange) error {
 		x.ReadHeaders(&info, max(index, 1))
 		x.oldestHeader(&info)
 		c.nextHeader()
-		if info.History > 0 {
-			// A stream ends when a node replaces its history. A client that polls needs this header.
-			x.SetHeader("X-Holdfast-History", strconv.FormatUint(info.History, 10))
-		}
+		x.historyHeader(&info)
 		return x.replyList()
 	}
 }

@@ -490,7 +490,7 @@ func TestPutKey_Returns507WhenDataIsFull(t *testing.T) {
 
 func TestChanges_ReportsThatAnEdgeHasReplacedItsHistory(t *testing.T) {
 	n, s := nodeWithHistory(t)
-	wantHeaders(t, ask(t, s, "GET", "/v1/changes/?from=8", nil), "X-Holdfast-History", "")
+	wantHeaders(t, ask(t, s, "GET", "/v1/changes/?from=8", nil), "X-Holdfast-History", "0")
 	n.info.History = 2
 	wantHeaders(t, ask(t, s, "GET", "/v1/changes/?from=8", nil), "X-Holdfast-History", "2")
 }

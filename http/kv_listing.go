@@ -2,6 +2,7 @@ package http
 
 import (
 	"cmp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -181,8 +182,14 @@ func (x *Exchange) countKeys(v command.View) error {
 	if r.index, err = v.PrefixRevision(r.key); err != nil || x.knows(r.index) {
 		return err
 	}
-	if mirrored, _ := mirrorscope.ReadMirroredScopes(v); mirrored.Within(command.Scope{Prefix: x.Root() + r.key}).Unfinished {
+	scope := command.Scope{Prefix: x.Root() + r.key}
+	mirrored, unknown := mirrorscope.ReadMirroredScopes(v)
+	if mirrored.Within(scope).Unfinished {
 		x.SetHeader("X-Holdfast-Unfinished-Mirror", "true")
+	}
+	if unknown == nil {
+		overlaps := func(m mirrorscope.MirroredScope) bool { return m.Overlaps(scope) }
+		x.SetHeader("X-Holdfast-Mirrored", strconv.FormatBool(slices.ContainsFunc(mirrored, overlaps)))
 	}
 	var keys, bytes uint64
 	if r.past == 0 {

@@ -1,7 +1,6 @@
 package http
 
 import (
-	"slices"
 	"strconv"
 	"time"
 
@@ -30,10 +29,6 @@ func (x *Exchange) readRecovered(fn func(recoveredView) error) error {
 // touchedHeader reports a delete or a renewal of key that its history does not show. The client must be allowed to read the key.
 func (x *Exchange) touchedHeader(key string) error {
 	return x.readRecovered(func(v recoveredView) error {
-		members, err := v.Members()
-		if err != nil || slices.ContainsFunc(members, func(m command.Member) bool { return m.Level < command.LevelFleets }) {
-			return err // such writes are not recorded yet
-		}
 		revision, err := v.Touched(x.Root() + key)
 		x.SetHeader("X-Holdfast-Touched", strconv.FormatUint(revision, 10))
 		return err

@@ -36,6 +36,8 @@ type search struct {
 	prefix, separator string
 	pattern           *regexp.Regexp // nil matches every key
 	inKeys, inValues  bool
+	// lowerText is the text of a case-insensitive search in lower case, or nil if the text is not ASCII.
+	lowerText, buffer []byte
 	limit             uint64
 	// past is set if the request names a revision. Folder sizes are then omitted, because they are
 	// stored only for the current state.
@@ -139,16 +141,20 @@ func (x *Exchange) readSearch() (s search, err error) {
 		return s, err
 	}
 	fill(&s.limit, searchLimit)
-	s.pattern, err = compilePattern(x.Query.Get(ParamQ), x.Query.Get(ParamMatch))
+	text, match := x.Query.Get(ParamQ), cmp.Or(x.Query.Get(ParamMatch), "text")
+	if match == "text" {
+		s.lowerText = lowerASCII(nil, text)
+	}
+	s.pattern, err = compilePattern(text, match)
 	return s, err
 }
 
-// compilePattern compiles text for the given match mode: text (case-insensitive, the default), case
+// compilePattern compiles text for the given match mode: text (case-insensitive), case
 // or regexp. It returns nil for an empty text.
 func compilePattern(text, match string) (*regexp.Regexp, error) {
 	expression, known := map[string]string{
 		"text": "(?i)" + regexp.QuoteMeta(text), "case": regexp.QuoteMeta(text), "regexp": text,
-	}[cmp.Or(match, "text")]
+	}[match]
 	switch {
 	case !known:
 		return nil, BadRequest("Invalid match: must be text, case or regexp")
@@ -225,12 +231,39 @@ func (s *search) find(rec *command.Record) (inValue [2]int, matches bool) {
 	if s.pattern == nil {
 		return inValue, true
 	}
-	if s.inValues {
+	if s.inValues && mayMatch(s, rec.Value) {
 		if at := s.pattern.FindIndex(rec.Value); at != nil {
 			return [2]int(at), true
 		}
 	}
-	return inValue, s.inKeys && s.pattern.MatchString(rec.Key[len(s.prefix):])
+	name := rec.Key[len(s.prefix):]
+	return inValue, s.inKeys && mayMatch(s, name) && s.pattern.MatchString(name)
+}
+
+// mayMatch rules out most ASCII texts in a case-insensitive search, for which package regexp has no fast path.
+func mayMatch[T string | []byte](s *search, text T) bool {
+	if s.lowerText == nil {
+		return true
+	}
+	lower := lowerASCII(s.buffer, text)
+	if lower == nil {
+		return true
+	}
+	s.buffer = lower
+	return bytes.Contains(lower, s.lowerText)
+}
+
+// lowerASCII returns text in lower case, or nil if it is not ASCII. It reuses the memory of b.
+func lowerASCII[T string | []byte](b []byte, text T) []byte {
+	b = append(b[:0], text...)
+	for i, c := range b {
+		if c >= utf8.RuneSelf {
+			return nil
+		} else if 'A' <= c && c <= 'Z' {
+			b[i] = c - 'A' + 'a'
+		}
+	}
+	return b
 }
 
 // describe builds the result line for a matching record.

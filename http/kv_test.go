@@ -643,16 +643,20 @@ func TestErrors_MapToStatusAndText(t *testing.T) {
 		s := newTestServer(t, n)
 		n.read = func(context.Context, command.ReadOptions) error { return row.err }
 		n.propose = func(context.Context, command.Command) (command.Result, error) { return command.Result{}, row.err }
-		w := ask(t, s, "GET", "/v1/kv/a", nil)
-		want(t, w, row.status, row.text)
-		wantHeaders(t, w, "X-Holdfast-Applied", "42", "X-Holdfast-Node", "n1", "X-Consul-Index", "",
-			"Content-Type", "text/plain; charset=utf-8", "X-Content-Type-Options", "nosniff")
-		want(t, ask(t, s, "GET", "/v1/bulk/", nil), row.status, row.text)
-		want(t, ask(t, s, "PUT", "/v1/kv/a", "v"), row.status, row.text)
-		want(t, ask(t, s, "DELETE", "/v1/kv/a", nil), row.status, row.text)
-		want(t, ask(t, s, "PUT", "/v1/bulk/", `{"key":"a"}`), row.status, row.text)
+		if row.status != 507 { // a read needs no space
+			w := ask(t, s, "GET", "/v1/kv/a", nil)
+			want(t, w, row.status, row.text)
+			wantHeaders(t, w, "X-Holdfast-Applied", "42", "X-Holdfast-Node", "n1", "X-Consul-Index", "",
+				"Content-Type", "text/plain; charset=utf-8", "X-Content-Type-Options", "nosniff")
+			want(t, ask(t, s, "GET", "/v1/bulk/", nil), row.status, row.text)
+		}
+		if row.status != 410 { // these writes need no history
+			want(t, ask(t, s, "PUT", "/v1/kv/a", "v"), row.status, row.text)
+			want(t, ask(t, s, "DELETE", "/v1/kv/a", nil), row.status, row.text)
+			want(t, ask(t, s, "PUT", "/v1/bulk/", `{"key":"a"}`), row.status, row.text)
+		}
 
-		w = ask(t, s, "PUT", "/v1/kv/a", "v", "Accept", "text/html, application/json;q=0.9")
+		w := ask(t, s, "PUT", "/v1/txn", `[{"KV":{"Verb":"set","Key":"a"}}]`, "Accept", "text/html, application/json;q=0.9")
 		wantHeaders(t, w, "Content-Type", "application/json")
 		var body struct{ Error, Message, Hint string }
 		if err := json.Unmarshal(w.Body.Bytes(), &body); err != nil || body.Message != row.text || body.Error == "" || w.Code != row.status {
@@ -730,7 +734,7 @@ func TestKeyOf_DropsLeadingSlashesExceptForLegacyKeys(t *testing.T) {
 	want(t, ask(t, s, "GET", "/v1/kv/?keys", nil), 200, `["by-bulk","by-path","old"]`)
 }
 
-func TestGetKey_NamesTheClusterForFollowers(t *testing.T) {
+func TestGetKey_NamesTheClusterForWatchers(t *testing.T) {
 	n := newFakeNode()
 	n.cluster = "c"
 	s := newTestServer(t, n)

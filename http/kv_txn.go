@@ -17,9 +17,18 @@ import (
 const (
 	// maxTxnOps is the maximum number of operations in a transaction. Vault probes for this limit.
 	maxTxnOps = 128
-	// maxTxnBody is the largest body of a transaction in bytes.
+	// maxTxnBody is the largest body of a transaction in bytes, unless Config.MaxValue is raised.
 	maxTxnBody = 512 << 10
 )
+
+// txnBodyLimit returns the largest body of a transaction. A raised MaxValue makes room for a value of that size, because
+// Vault writes every value with a transaction.
+func (s *Server) txnBodyLimit() int64 {
+	if s.cfg.MaxValue <= command.DefaultMaxValue {
+		return maxTxnBody
+	}
+	return int64(base64.StdEncoding.EncodedLen(int(s.cfg.MaxValue))) + recordAllowance
+}
 
 // txn is the state of one transaction request.
 type txn struct {
@@ -35,7 +44,7 @@ type txn struct {
 
 // putTxn serves PUT /v1/txn.
 func (s *Server) putTxn(x *Exchange) error {
-	body, err := x.ReadBody(maxTxnBody, "Transaction is too large", "split the transaction, or write large values separately")
+	body, err := x.ReadBody(s.txnBodyLimit(), "Transaction is too large", "split the transaction, or raise --max-value on every node")
 	x.chooseEncoding()
 	t := txn{x: x}
 	if err == nil {
@@ -205,10 +214,7 @@ func (t *txn) reserve() (release func(), err error) {
 	if slices.ContainsFunc(t.ops, func(op command.TxnOp) bool { return op.Verb.Gets() }) {
 		// The leader enforces the limit on the result. An estimate from the local state is good
 		// enough for the reservation.
-		_, err = x.Store.Read(x.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (err error) {
-			size, err = (&command.Txn{Ops: t.ops}).Cost(v)
-			return err
-		})
+		size, err = command.ReadWith(x.Context(), x.Store, command.ReadStale, (&command.Txn{Ops: t.ops}).Cost)
 	}
 	if err != nil || size < largeResponse {
 		// A local read error is ignored, because the transaction may still succeed on the leader.
@@ -452,7 +458,7 @@ func (t *txn) closeReply() {
 // respond sends the page that is already built, and calls the given function to build each further
 // page.
 func (t *txn) respond(next func() error) error {
-	if t.x.read.hasNextPage {
+	if t.x.read.hasNextPage && t.x.unconfirmed == nil {
 		return t.x.stream(next)
 	}
 	return t.x.replyList()

@@ -76,13 +76,11 @@ func (d duration) MarshalJSON() ([]byte, error) {
 
 // UnmarshalJSON implements json.Unmarshaler.
 func (d *duration) UnmarshalJSON(b []byte) error {
-	if b[0] != '"' {
-		return json.Unmarshal(b, (*int64)(d))
+	if json.Unmarshal(b, (*int64)(d)) == nil {
+		return nil
 	}
 	var text string
-	if err := json.Unmarshal(b, &text); err != nil {
-		return err
-	}
+	_ = json.Unmarshal(b, &text) // any other type leaves it empty, which is not a duration
 	v, err := time.ParseDuration(text)
 	if err != nil {
 		return errors.New(string(b) + " is not a duration like 200ms")

@@ -13,7 +13,7 @@ import (
 type WillingLockouts struct{}
 
 func (WillingLockouts) LockOut(_ context.Context, r command.LockoutRequest) (command.LockoutResult, error) {
-	return command.LockoutResult{Lockout: command.Lockout{Site: r.Site, Node: r.Node}}, nil
+	return command.LockoutResult{Site: r.Site, Node: r.Node}, nil
 }
 func (WillingLockouts) LiftLockout(context.Context, string) error                      { return nil }
 func (WillingLockouts) RecordJoinToken(context.Context, command.JoinTokenRecord) error { return nil }
@@ -49,7 +49,7 @@ func TestAuditLog_RecordsWhatLockoutsJoinTokensAndQuotasChanged(t *testing.T) {
 	n.propose = func(context.Context, command.Command) (command.Result, error) { return command.Result{OK: true}, nil }
 	s := newTestServer(t, n, func(c *Config) {
 		c.Audit = &audit
-		n.quotas = []command.Quota{{Prefix: "a/", QuotaLimits: command.QuotaLimits{MaxKeys: 5}}}
+		n.quotas = []command.Quota{{Prefix: "a/", MaxKeys: 5}}
 	})
 	for _, c := range []struct{ method, path, body, want string }{
 		{"PUT", lockoutsPath, `{"Site":"east","Node":"e1"}`, `{"what":"lockout","from":null,"to":{"Site":"east","Node":"e1"`},

@@ -18,12 +18,5 @@ func (s *Server) putSafeguards(x *Exchange) error {
 		return BadRequest("Enforced must be true or false")
 	}
 	setting := command.Safeguards{Enforced: *wanted.Enforced}
-	if setting.Enforced {
-		if _, err := x.Store.Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
-			return CheckSupport(v, command.LevelLockRules, "enforcing safeguards")
-		}); err != nil {
-			return err
-		}
-	}
 	return x.ProposeAndReply(&command.SettingPut{Name: command.SettingSafeguards, Value: bytesutil.MustJSON(setting)}, "")
 }

@@ -22,7 +22,7 @@ func TestSitePolicy_ChangeWithLabelsMustNotWidenASite(t *testing.T) {
 	want200("PUT", "/v1/site-labels/shop-1", `{"Set": {"region": "north", "ring": "canary"}}`)
 	for _, c := range []struct{ method, name, body, gain string }{
 		{"PUT", "shop-*", config, ""},
-		{"PUT", "shop-*", more, ""}, // no label selects either policy
+		{"PUT", "shop-*?allow=expose", more, ""}, // no label selects either policy
 		{"PUT", "region=south", `{"Unrestricted": true}`, ""},
 		{"PUT", "region=north", `{"ReadOnly": true, "Replace": true}`, "hold more keys"},
 		{"PUT", "region=north", `{"Prefixes": ["config/"], "ReadOnly": true}`, ""},
@@ -32,7 +32,7 @@ func TestSitePolicy_ChangeWithLabelsMustNotWidenASite(t *testing.T) {
 		{"PUT", "shop-1", more, "hold more keys"},
 		{"PUT", "shop-1", `{"Prefixes": ["config/a/"]}`, ""},
 		{"DELETE", "shop-1", "", "hold more keys"},
-		{"DELETE", "shop-*", "", ""},
+		{"DELETE", "shop-*?allow=expose", "", ""},
 		{"DELETE", "region=north", "", "no policy (all keys)"},
 	} {
 		path := "/v1/site-policies/" + c.name
@@ -86,9 +86,10 @@ func TestSitePolicy_ReportsKeysOfLongerNamesAndFutureSites(t *testing.T) {
 		{"PUT", "shop-*?force", open, 200, "true"},
 		{"PUT", "shop-*", `{"ReadOnly": true}`, 200, "true"}, // the prefix is not new
 		{"PUT", "bar-*?dry_run", open, 200, "longer names"},
-		{"PUT", "bar-*", open, 200, "true"},
+		{"PUT", "bar-*", open, 409, "longer names"},
+		{"PUT", "bar-*?allow=expose", open, 200, "true"},
 		{"DELETE", "bar-*?dry_run", "", 200, "future site bar-* would hold more keys"},
-		{"DELETE", "bar-*", "", 200, "true"},
+		{"DELETE", "bar-*?allow=expose", "", 200, "true"},
 		{"PUT", "*", `{"NoKeys": true}`, 200, "true"},
 		{"PUT", "bar-*", open, 400, "longer names"},
 		{"PUT", "bar-*", `{"Prefixes": ["shops/{site}/"]}`, 200, "true"},

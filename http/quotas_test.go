@@ -33,7 +33,7 @@ func TestQuotaError_ShowsUsageOnlyToTokensThatMaySeeTheQuota(t *testing.T) {
 	var rooted struct{ SecretID string }
 	s.json(&rooted, s.root, "PUT", "/v1/acl/token", `{"Root": "a/x/", "Policies": [{"Name": "global-management"}]}`)
 	s.n.propose = func(context.Context, command.Command) (command.Result, error) {
-		q := command.Quota{Prefix: "a/", QuotaLimits: command.QuotaLimits{MaxKeys: 4711}, QuotaUsage: command.QuotaUsage{Keys: 4711}}
+		q := command.Quota{Prefix: "a/", MaxKeys: 4711, Keys: 4711}
 		return command.Result{Err: q.Refusal(command.QuotaUsage{Keys: 4712})}, nil
 	}
 	for name, c := range map[string]struct {
@@ -57,7 +57,7 @@ func TestQuotaError_CountsAsARejectionAndNotAsAFailure(t *testing.T) {
 	n.propose = func(_ context.Context, c command.Command) (command.Result, error) {
 		for key := range command.NamedKeys(c) {
 			if key == "full/k" {
-				q := command.Quota{Prefix: "full/", QuotaLimits: command.QuotaLimits{MaxKeys: 1}}
+				q := command.Quota{Prefix: "full/", MaxKeys: 1}
 				return command.Result{Err: q.Refusal(command.QuotaUsage{Keys: 2})}, nil
 			}
 		}

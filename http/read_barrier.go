@@ -5,7 +5,6 @@ import (
 	"context"
 	nethttp "net/http"
 	"runtime"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -80,10 +79,12 @@ func barrierOf(w replier) (b *readBarrier) {
 	return b
 }
 
-// onlyConsistent reports whether a query string consists of just the consistent parameter. A
-// barrier covers only such reads.
-func onlyConsistent[T string | []byte](query T) bool {
-	return string(query) == "consistent" || string(query) == "consistent="
+// barrierCovers reports whether a request is a linearizable read of a key with no other option. A default read is one on a voter.
+func barrierCovers[T string | []byte](s *Server, path, query T) bool {
+	if len(path) < len(keyPath) || string(path[:len(keyPath)]) != keyPath {
+		return false
+	}
+	return string(query) == "consistent" || string(query) == "consistent=" || (len(query) == 0 && s.readiness.readyVoter.Load())
 }
 
 // isRejection reports whether status is a client error other than 404.
@@ -94,7 +95,7 @@ func isRejection(status int) bool {
 // joinBarrier implements fastconn.Config.Prepare. It makes a consistent read wait for the next
 // barrier. The first read to join a barrier runs it for all the others.
 func (s *Server) joinBarrier(r *nethttp.Request, lastStatus int) any {
-	consistentRead := r.Method == nethttp.MethodGet && onlyConsistent(r.URL.RawQuery)
+	consistentRead := r.Method == nethttp.MethodGet && barrierCovers(s, r.URL.Path, r.URL.RawQuery)
 	if !consistentRead || lastStatus == 0 || isRejection(lastStatus) || !s.wantsBarriers() {
 		return nil
 	}
@@ -135,7 +136,7 @@ type consistentReads struct {
 // serve calls Server.serveFrame, and records whether a consistent read was rejected.
 func (c *consistentReads) serve(w *multiplex.Response, r *nethttp.Request) (whole bool) {
 	whole = c.s.serveFrame(w, r)
-	if onlyConsistent(r.URL.RawQuery) && strings.HasPrefix(r.URL.Path, keyPath) {
+	if r.Method == nethttp.MethodGet && barrierCovers(c.s, r.URL.Path, r.URL.RawQuery) {
 		if accepted := !isRejection(w.Status()); accepted != c.accepted.Load() {
 			c.accepted.Store(accepted)
 		}
@@ -146,7 +147,7 @@ func (c *consistentReads) serve(w *multiplex.Response, r *nethttp.Request) (whol
 // Batches implements multiplex.Batcher.
 func (c *consistentReads) Batches(target []byte) bool {
 	path, query, _ := bytes.Cut(target, []byte("?"))
-	return onlyConsistent(query) && bytes.HasPrefix(path, []byte(keyPath)) && c.accepted.Load() && c.s.wantsBarriers()
+	return barrierCovers(c.s, path, query) && c.accepted.Load() && c.s.wantsBarriers()
 }
 
 // Prepare implements multiplex.Batcher.

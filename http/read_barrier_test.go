@@ -148,7 +148,7 @@ func withoutLeader(t *testing.T, n *fakeNode) (waiting *atomic.Int64, elect func
 	return waiting, elect
 }
 
-const getConsistent = "GET /v1/kv/none?consistent HTTP/1.1\r\nHost: h\r\n\r\n"
+const getConsistent = "GET /v1/kv/none?consistent HTTP/1.1\r\nHost: localhost\r\n\r\n"
 
 // busy returns a server that appears to have another request in flight, so that reads use barriers.
 func busy(t *testing.T, n *fakeNode) *Server {
@@ -180,7 +180,7 @@ func TestReadBarrier_AllowsRejectionAndCancelWithoutLeader(t *testing.T) {
 	address := listening(t, s)
 
 	c := takeTurns(t, address)
-	c.send("GET /v1/kv/?consistent HTTP/1.1\r\nHost: h\r\n\r\n")
+	c.send("GET /v1/kv/?consistent HTTP/1.1\r\nHost: localhost\r\n\r\n")
 	c.want(ErrMissingKey.Text)
 
 	s.barriers.slow.Store(false)

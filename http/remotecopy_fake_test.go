@@ -25,29 +25,29 @@ func init() {
 type fakeJobs struct{ *http.FakeJobs }
 
 func (fakeJobs) Effects(context.Context, *command.Plan, command.Author, command.JobSpec, remotecopy.KeyPlanner) error {
-	return command.ErrJobNotFound
+	return command.ErrNotReady
 }
 
 func (fakeJobs) SwitchEffects(context.Context, *command.Plan, string) error {
-	return command.ErrJobNotFound
+	return command.ErrNotReady
 }
 
 func (fakeJobs) Results(context.Context, command.Author, string, string) (json.RawMessage, error) {
-	return nil, command.ErrJobNotFound
+	return nil, command.ErrNotReady
 }
 
 func (fakeJobs) Create(context.Context, command.Author, command.JobSpec) (command.Job, error) {
-	return command.Job{}, command.ErrJobNotFound
+	return command.Job{}, command.ErrNotReady
 }
 
 func (fakeJobs) Pause(context.Context, string) (command.Job, error) {
-	return command.Job{}, command.ErrJobNotFound
+	return command.Job{}, command.ErrNotReady
 }
 
 func (fakeJobs) Resume(context.Context, command.Author, string, []command.JobRenewal) (command.Job, error) {
-	return command.Job{}, command.ErrJobNotFound
+	return command.Job{}, command.ErrNotReady
 }
 
 func (fakeJobs) Switch(context.Context, string, bool, bool) (command.Job, error) {
-	return command.Job{}, command.ErrJobNotFound
+	return command.Job{}, command.ErrNotReady
 }

@@ -22,4 +22,4 @@ func (j *FakeJobs) List(context.Context) ([]command.Job, error) { return slices.
 
 func (*FakeJobs) Get(context.Context, string) (command.Job, error) { return command.Job{}, nil }
 
-func (*FakeJobs) End(context.Context, command.Author, string, bool, bool) error { return nil }
+func (*FakeJobs) End(context.Context, command.Author, string, bool) error { return nil }

@@ -59,6 +59,8 @@ type Exchange struct {
 	// indenter indents the response as it is written. It is nil if no indentation is needed.
 	indenter *jsonenc.Indenter
 
+	// unconfirmed is set if the wait for sites or journals has timed out. It replaces a response of success.
+	unconfirmed error
 	// lateStatus is the status of a failure that occurred after the response had started with
 	// status 200.
 	lateStatus int
@@ -80,6 +82,8 @@ type Exchange struct {
 	// ifStranded is the request's heartbeat.HeaderIfStranded. beating is its connection, if that gets interim responses.
 	ifStranded string
 	beating    *countedConn
+	// beganStranded is set if the node was stranded when a request with that header arrived.
+	beganStranded bool
 
 	// user and account are zero unless the request has a valid token.
 	user    fair.User
@@ -113,6 +117,10 @@ var exchanges = sync.Pool{New: func() any {
 // responder serves a request, and reports whether the response is complete. If it is not, the
 // caller must close the connection without sending anything more.
 type responder func(w replier, r *nethttp.Request) (whole bool)
+
+// OnResponse is nil except in tests that compare responses with the OpenAPI description. They set it before any server starts.
+// isError is set if the body is a Problem.
+var OnResponse func(method, route string, status int, isError bool)
 
 // responder returns the responder for a route. It wraps the handler with panic recovery, logging,
 // tracing and metrics.
@@ -156,8 +164,12 @@ func (s *Server) responder(rt route) responder {
 			x.startSpan(&rt)
 		}
 
-		if err := x.serve(&rt); err != nil {
+		err := x.serve(&rt)
+		if err != nil {
 			x.fail(err)
+		}
+		if OnResponse != nil {
+			OnResponse(rt.method, rt.path, w.Status(), err != nil)
 		}
 		if st, ok := r.Body.(*stream); ok && st.unread != 0 {
 			x.drain() // net/http would reset the stream, and curl would then drop the response
@@ -193,6 +205,7 @@ func (x *Exchange) serve(rt *route) error {
 	}
 	x.ifStranded = headerValue(x.Request.Header, heartbeat.HeaderIfStranded)
 	if x.ifStranded != "" {
+		x.beganStranded = x.s.readiness.stranded.Load()
 		x.startHeartbeats()
 	}
 
@@ -257,7 +270,7 @@ func (x *Exchange) release() {
 	if x.beating != nil {
 		x.beating.stopHeartbeats()
 	}
-	x.ifStranded, x.beating = "", nil
+	x.ifStranded, x.beating, x.beganStranded = "", nil, false
 	x.ReleaseBody()
 	x.resetReply()
 	if cap(x.out) > maxPooledBuffer {
@@ -268,7 +281,7 @@ func (x *Exchange) release() {
 	x.token, x.changes = requestToken{}, nil
 	x.user, x.account, x.ownStore = fair.User{}, nil, requestStore{}
 	x.read.clear()
-	x.compact = false
+	x.compact, x.unconfirmed = false, nil
 	x.known, x.pending, x.indenter, x.lateStatus, x.overQuota = 0, pending{}, nil, 0, false
 	if x.Query.given != 0 {
 		x.Query = Query{}

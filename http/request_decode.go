@@ -16,14 +16,6 @@ import (
 // file.
 var byteOrderMark = []byte("\uFEFF")
 
-var errUTF16 = errors.New("the body appears to be UTF-16; send it as UTF-8")
-
-// seemsUTF16 reports whether b starts with a UTF-16 byte order mark, or with an ASCII character in
-// UTF-16.
-func seemsUTF16(b []byte) bool {
-	return len(b) >= 2 && (string(b[:2]) == "\xff\xfe" || string(b[:2]) == "\xfe\xff" || (b[0] == 0) != (b[1] == 0))
-}
-
 // Decode decodes exactly one JSON value. It matches field names case-insensitively and ignores
 // unknown fields. Its errors are suitable for the client.
 func Decode(body []byte, into any) error {
@@ -77,8 +69,6 @@ func checkRepeatedFields(body []byte) error {
 // request would then write a different key than the client intended.
 func checkText(body []byte) error {
 	switch {
-	case seemsUTF16(body):
-		return errUTF16
 	case !utf8.Valid(body):
 		return errors.New("the body is not valid UTF-8")
 	case hasLoneSurrogate(body):
@@ -156,9 +146,10 @@ func jsonTypeName(t reflect.Type) string {
 	case reflect.Struct:
 		return "an object"
 	case reflect.Slice:
-		if t.Elem().Kind() != reflect.Uint8 { // a byte slice is a string in JSON
-			return "an array"
+		if t.Elem().Kind() == reflect.Uint8 {
+			return "a base64 string"
 		}
+		return "an array"
 	}
 	return "a string"
 }

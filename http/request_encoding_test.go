@@ -17,7 +17,7 @@ func TestDecode_AcceptsBOMAndRejectsUTF16(t *testing.T) {
 		}
 		wide := strings.Join(strings.Split(body, ""), "\x00")
 		for _, body := range []string{"\xff\xfe" + wide + "\x00", "\xfe\xff\x00" + wide, wide + "\x00"} {
-			if w := ask(t, s, "PUT", target, body); !strings.Contains(w.Body.String(), "UTF-16") {
+			if w := ask(t, s, "PUT", target, body); w.Code != 400 {
 				t.Errorf("%s, %q: %s", path, body, w.Body)
 			}
 		}

@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/agnivade/levenshtein"
+
 	"github.com/holdfast-db/holdfast/command"
 )
 
@@ -142,16 +144,25 @@ func (q *Query) Boolean(p Param) (bool, error) {
 // wordSeparators removes the characters in which first_rev, first-rev and firstRev differ.
 var wordSeparators = strings.NewReplacer("_", "", "-", "")
 
-// checkSpelling rejects an unknown parameter of a write if it is another spelling of an option that
-// must not be ignored. Otherwise a write with CAS or dryRun would be unconditional.
-func checkSpelling(method, name string, allowed Params) error {
-	if method == nethttp.MethodGet || method == nethttp.MethodHead {
-		return nil
+// resembles reports whether a name is right, or right but for a typo. Short names must be equal, because many other words resemble them.
+func resembles(name, right string) bool {
+	typos := min(len(right)/4, 2)
+	if len(right) < 5 {
+		typos = 0
 	}
-	options, letters := allowed&paramsAlwaysChecked|ParamSet(ParamDryRun), wordSeparators.Replace(name)
+	return len(name) <= len(right)+typos && levenshtein.ComputeDistance(name, right) <= typos
+}
+
+// checkSpelling rejects an unknown parameter if it is another spelling of an option that must not be
+// ignored. Otherwise a write with CAS would be unconditional, and a read with max-stale could be of any age.
+func checkSpelling(method, name string, allowed Params) error {
+	options, letters := allowed&(paramsAlwaysChecked|paramsCheckedOnReads|paramsCheckedOnWrites), strings.ToLower(wordSeparators.Replace(name))
+	if method != nethttp.MethodGet && method != nethttp.MethodHead {
+		options |= ParamSet(ParamDryRun)
+	}
 	for p, right := range paramNames {
 		switch {
-		case !options.has(Param(p)) || !strings.EqualFold(letters, wordSeparators.Replace(right)):
+		case !options.has(Param(p)) || !resembles(letters, wordSeparators.Replace(right)):
 		case strings.EqualFold(name, right):
 			return BadRequest("Invalid parameter " + name + ": names of parameters are case-sensitive").Advise("write " + right)
 		default:

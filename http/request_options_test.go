@@ -41,11 +41,13 @@ var promisesOfRoutes = map[string]string{
 	"GET /v1/locks/*prefix":   blockingRead,
 	"GET /v1/bulk/*prefix":    blockingRead + "rev",
 	"PUT /v1/bulk/*prefix":    waitingWrite,
+	"PUT /v1/deploy/*prefix":  waitingWrite + "cas Idempotency-Key",
 	"GET /v1/history/*key":    blockingRead + "from to limit",
 	"GET /v1/changes/*prefix": blockingRead + "from to limit ~stream init",
 	"POST /v1/syntax/yaml":    "",
 
 	"PUT /v1/lock/*key":           "",
+	"POST /v1/lock/*key":          "",
 	"DELETE /v1/lock-queue/*key":  "",
 	"DELETE /v1/lock/*key":        "",
 	"PUT /v1/session/create":      waitingWrite + "Idempotency-Key",
@@ -80,8 +82,6 @@ var promisesOfRoutes = map[string]string{
 	"DELETE /v1/backup/losses/*name":     "",
 
 	"GET /v1/jobs":             boundedRead,
-	"GET /v1/copies/*prefix":   boundedRead,
-	"POST /v1/ended-jobs":      "",
 	"POST /v1/jobs":            "",
 	"GET /v1/jobs/:id":         boundedRead,
 	"DELETE /v1/jobs/:id":      "",
@@ -136,6 +136,7 @@ var promisesOfRoutes = map[string]string{
 	"GET /v1/agent/self":                       ofConsul,
 	"GET /v1/agent/members":                    ofConsul,
 	"GET /v1/catalog/datacenters":              ofConsul,
+	"GET /v1/catalog/services":                 blockingRead,
 	"GET /v1/operator/autopilot/health":        ofConsul,
 	"GET /v1/operator/autopilot/state":         ofConsul,
 	"GET /v1/operator/autopilot/configuration": boundedRead + "~index",
@@ -319,6 +320,9 @@ func optionAsker(t *testing.T, rt route) func(option string) *httptest.ResponseR
 		"/v1/quotas/*prefix":  `{"MaxKeys": 1}`,
 		"/v1/schemas/*prefix": `{"Format": "int"}`,
 	}[rt.path], "{}")
+	if rt.path == "/v1/deploy/*prefix" {
+		target, body = target+"/", `{"Keys": [{"Key": "a"}]}`
+	}
 	if base, open := rt.base(); open && strings.HasPrefix(base, "/v1/acl/") {
 		target, body = base, `{"Name": "x"}`
 		if strings.HasSuffix(base, "token") {
@@ -375,6 +379,18 @@ func TestPutKey_AcceptsTheExtrasOfConsulClients(t *testing.T) {
 	want(t, ask(t, s, "PUT", "/v1/kv/a?cas=1&cas=0", "v"), 400, "Invalid cas: it is given more than once, with different values")
 }
 
+func TestRead_RejectsAMisspelledGuarantee(t *testing.T) {
+	n := newFakeNode()
+	put(n, "a", "v")
+	s := newTestServer(t, n)
+	for wrong, right := range map[string]string{"max-stale=1s": "max_stale", "maxStale=1s": "max_stale", "min-index=1": "min_index", "Consistent": "consistent", "REV=1": "rev", "consistant": "consistent"} {
+		wantCode(t, wrong, ask(t, s, "GET", "/v1/kv/a?"+wrong, nil, "Accept", "application/json"), 400, "write "+right)
+	}
+	wantCode(t, "a write", ask(t, s, "PUT", "/v1/kv/a?journalled=backup", "w"), 400, "misspelled")
+	wantCode(t, "a transaction", ask(t, s, "PUT", "/v1/txn?max-stale=1s", `[{"KV":{"Verb":"get","Key":"a"}}]`), 400, "misspelled")
+	want(t, ask(t, s, "GET", "/v1/kv/a?raw&max_stale=1h&cached&near=_agent&filter=x&node-meta=a:b&hash=1&_=17", nil), 200, "v")
+}
+
 func TestGetKey_HonoursIfMatch(t *testing.T) {
 	n := newFakeNode()
 	put(n, "a", "v")
@@ -413,7 +429,8 @@ func TestPutBulk_WaitsForJournals(t *testing.T) {
 	s.SetBackup(stubBackups{awaited: awaited})
 	for journals, outcome := range map[string]string{"1:a,b": "done", "a,b": "timeout"} {
 		w := ask(t, s, "PUT", "/v1/bulk/?journaled="+journals, `{"key":"`+outcome+`","value":"eA=="}`)
-		if !strings.HasSuffix(w.Body.String(), `"Await":"`+outcome+`","Journaled":"a","Errors":[]}`+"\n") || *awaited != n.revision {
+		errs := map[string]string{"done": "[]}", "timeout": `[{"error":"await_timeout"`}[outcome]
+		if !strings.Contains(w.Body.String(), `"Await":"`+outcome+`","Journaled":"a","Errors":`+errs) || *awaited != n.revision {
 			t.Errorf("%s: %d %s, waited for revision %d of %d", journals, w.Code, w.Body, *awaited, n.revision)
 		}
 	}

@@ -67,6 +67,9 @@ func (x *Exchange) reply(status int, kind []string) error {
 	if x.effects == onlyChecked && status < nethttp.StatusBadRequest {
 		return errUnreviewed
 	}
+	if x.unconfirmed != nil && status == nethttp.StatusOK {
+		return x.unconfirmedResult()
+	}
 	x.SetHeader("Content-Type", kind[0])
 	size := x.buffered()
 	if x.indenter != nil {
@@ -225,6 +228,9 @@ func (x *Exchange) fail(err error) {
 	x.out = append(x.out, p.Text...)
 	if p.HintInText {
 		x.out = append(x.out, " ("+p.Hint+")"...)
+	}
+	if p.result != nil {
+		x.out = append(append(x.out, "; its result is "...), p.result...)
 	}
 	x.SetHeader("X-Content-Type-Options", "nosniff")
 	_ = x.reply(p.Status, kindText)

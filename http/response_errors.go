@@ -28,6 +28,8 @@ type Problem struct {
 	local bool
 	// plan holds the effects for which a change was refused.
 	plan *command.Plan
+	// result is the JSON response of a write that is committed despite the problem.
+	result []byte
 }
 
 func (p *Problem) Error() string { return p.Text }
@@ -92,6 +94,7 @@ var errorTable = map[string]errorRow{
 	command.ErrJournal.Code:        {status: nethttp.StatusInternalServerError},
 	command.ErrUnknownJournal.Code: {status: nethttp.StatusNotFound},
 	command.ErrNotJournaled.Code:   {status: nethttp.StatusGatewayTimeout},
+	command.ErrAwaitTimeout.Code:   {status: nethttp.StatusGatewayTimeout},
 	command.ErrNoPointInTime.Code:  {status: nethttp.StatusGone},
 
 	command.ErrNoTarget.Code: {status: nethttp.StatusInternalServerError, detail: true},
@@ -287,6 +290,9 @@ func appendProblem(b []byte, p *Problem, withStatus bool) []byte {
 	if p.plan != nil {
 		plan, _ := json.Marshal(p.plan) // it has only strings, numbers and booleans
 		b = append(append(b, `,"plan":`...), plan...)
+	}
+	if p.result != nil {
+		b = append(append(b, `,"result":`...), p.result...)
 	}
 	if p.local {
 		b = append(b, `,"local":true`...)

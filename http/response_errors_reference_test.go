@@ -38,8 +38,9 @@ policy, or with another site's session or token. The request had no effect, and 
   [HTTP API](api/README.md)).
 - After ~remote_failed~, the other store of a job or mirror **may have been changed**. Check ~holdfast copy jobs~.
 - After ~not_answered~, the transaction **was applied**. Read the keys again to get its result.
-- After ~revision_not_reached~ from a CLI command with ~--journaled~ or ~--await~, the write **was committed**, but the
-  journals or sites have not confirmed it. Do not repeat the write; check ~holdfast backup journals~ or ~holdfast nodes~.
+- After ~await_timeout~, the write **was committed**, but the journals or sites have not confirmed it. Do not repeat the write; check
+  ~holdfast backup journals~ or ~holdfast nodes~.
+- After ~revision_not_reached~ from a CLI command with ~--await~, the write **was committed**, but no awaited site holds its keys.
   Otherwise, this code comes from a read or from a wait for an earlier revision, which write nothing.
 - After ~compacted~ or ~history_away~ in response to a transaction that you repeated with the same ~Idempotency-Key~,
   the first attempt **was applied**, but the node no longer has the values that it returned.
@@ -50,14 +51,14 @@ Operations that take several steps can fail with **any** code after they have wr
 
 | Operation | What may remain after an error |
 |---|---|
-| an import, an undo, a large copy or move, a restore of a prefix, ~journal recover~ | the batches or keys that were already written |
+| an import, an undo, a large copy or move, a restore of a prefix, ~backup journal recover~ | the batches or keys that were already written |
 | a job or a mirror | the keys that were already copied, deleted or made read-only |
 | ~holdfast lock~, or ~Lock~ in the Go client | the session and its lock, until the session expires |
 
 A restore of the whole cluster is atomic. If it fails with ~outcome_unknown~, it may have replaced all the data.
 
-In the HTTP API, a write whose [wait for sites or journals](api/writes.md#waiting-for-replication) times out is not an error.
-The write is committed, and the response has the header ~X-Holdfast-Await: timeout~. A write that gets no response at
+In the HTTP API, a write whose [wait for sites or journals](api/writes.md#waiting-for-replication) times out gets ~await_timeout~.
+The write is committed, and the error has its revision and its result. A write that gets no response at
 all may have happened.
 
 ## Codes
@@ -154,12 +155,13 @@ var ownErrorDocs = []errorDoc{
 // writtenAfter lists the codes after which a write may have taken effect.
 var writtenAfter = map[string]string{
 	command.ErrOutcomeUnknown.Code: "**maybe**", command.ErrPeer.Code: "**maybe**", codeCancelled: "**maybe**", codeInternal: "**maybe**",
+	command.ErrAwaitTimeout.Code:    "**yes**",
 	command.ErrLockUnconfirmed.Code: "**yes**",
 	command.ErrNotJournaled.Code:    "**yes**",
 	command.ErrNotAnswered.Code:     "**yes**",
 
-	// The CLI reports an unsatisfied --journaled with this code.
-	command.ErrRevisionNotReached.Code: "**yes** with --journaled; otherwise no",
+	// The CLI uses this code if no site of --await holds the written keys.
+	command.ErrRevisionNotReached.Code: "**yes** with --await; otherwise no",
 
 	// The state machine returns these if it cannot rebuild the result of a repeated transaction.
 	command.ErrCompacted.Code:   "no, **unless** a transaction was repeated",

@@ -33,6 +33,11 @@ func (x *Exchange) oldestHeader(info *command.ReadInfo) {
 	}
 }
 
+// historyHeader tells a client that polls how often the node has replaced its history. A stream ends instead.
+func (x *Exchange) historyHeader(info *command.ReadInfo) {
+	x.SetHeader("X-Holdfast-History", strconv.FormatUint(info.History, 10))
+}
+
 // clusterHeader sets the header with the cluster ID. Clients need it because a position in one
 // cluster's history is meaningless in another cluster.
 func (x *Exchange) clusterHeader(id string) {

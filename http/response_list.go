@@ -16,7 +16,8 @@ import (
 
 // chooseEncoding selects the compact encoding for the response's list if the client accepts it.
 func (x *Exchange) chooseEncoding() {
-	x.compact = !x.Query.Has(ParamPretty) && strings.HasPrefix(headerValue(x.Request.Header, "Accept"), compact.ContentType+",")
+	needsJSON := x.Query.Has(ParamPretty) || x.awaitsReplication() // the error of a wait includes the result
+	x.compact = !needsJSON && strings.HasPrefix(headerValue(x.Request.Header, "Accept"), compact.ContentType+",")
 }
 
 func (x *Exchange) openList() {

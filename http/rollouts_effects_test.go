@@ -21,7 +21,6 @@ func (h *harmfulRollouts) ServeRollouts(_ context.Context, q rollout.Request) ([
 func TestRolloutStart_NeedsItsEffectsAccepted(t *testing.T) {
 	s, engine := newLoginServer(t), new(harmfulRollouts)
 	s.n.rollouts = engine.ServeRollouts
-	storeRule(s.n, command.SettingSafeguards, `{"Enforced":true}`)
 	for path, status := range map[string]int{"plan/rollouts": 200, "rollouts": 409, "rollouts?allow=overwrite": 409, "rollouts?allow=overwrite,mass-delete": 200} {
 		wantCode(t, path, ask(t, s, "POST", "/v1/"+path, `{"From": "a/", "To": "b/{site}/"}`, "X-Consul-Token", s.root), status, "b/own")
 	}

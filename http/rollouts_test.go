@@ -21,7 +21,7 @@ func (*fakeNode) ListReports(context.Context, string) ([]command.SiteReport, err
 
 func (n *fakeNode) ServeRollouts(ctx context.Context, q rollout.Request) ([]command.Rollout, error) {
 	if n.rollouts == nil {
-		return nil, command.ErrRolloutNotFound
+		return nil, command.ErrNotReady
 	}
 	return n.rollouts(ctx, q)
 }
@@ -36,7 +36,7 @@ func (o *oneRollout) ServeRollouts(_ context.Context, q rollout.Request) ([]comm
 		o.changes++
 	}
 	return []command.Rollout{{
-		RolloutSpec: command.RolloutSpec{ID: "r", From: "vault/", To: "shops/{site}/"}, Reason: "vault", Targets: []command.RolloutTarget{{Reason: "vault"}},
+		ID: "r", From: "vault/", To: "shops/{site}/", Reason: "vault", Targets: []command.RolloutTarget{{Reason: "vault"}},
 	}}, nil
 }
 

@@ -97,8 +97,6 @@ type Config struct {
 	// ACL configures token-based authorization. If it is nil, every request is allowed.
 	ACL *ACL
 
-	// Strict keeps a token without access to keys from ending the sessions of others.
-	Strict bool
 	// Conditions lists the cluster's problems. By default, the list is empty and partial.
 	Conditions ConditionSource
 
@@ -115,30 +113,17 @@ type Config struct {
 
 	// OpenAPI is the description served at /v1/openapi.json.
 	OpenAPI []byte
-	// Metrics are exported at /metrics in addition to the metrics of the API and the node.
-	Metrics []Metric
 	// Log receives internal errors and, at trace level, every request. The caller sets its name.
 	Log hclog.Logger
 	// Tracer, if set, records a span for each API request.
 	Tracer trace.Tracer
 }
 
-// Metric is a value that another part of the process exports through /metrics.
-type Metric struct {
-	// Name is the full Prometheus name, such as holdfast_store_keys.
-	Name, Help string
-	// Counter is true for a value that only increases, and false for a gauge.
-	Counter bool
-	// Value is called at each scrape; it must be quick and safe to call at
-	// any time.
-	Value func() float64
-}
-
 const (
 	defaultMaxReply       = 256 << 20
 	defaultMaxHeaderBytes = 64 << 10
 	defaultBodyTimeout    = 30 * time.Second
-	// recordAllowance is the room in an imported record for everything but its value.
+	// recordAllowance is the room in an imported record or a transaction for everything but its largest value.
 	recordAllowance = 64 << 10
 )
 
@@ -223,6 +208,8 @@ type Server struct {
 	stop     context.CancelFunc
 
 	readiness readiness
+	// outdated is the revision below which a query for something missing does not wait; see trackOutdated.
+	outdated atomic.Uint64
 	// mayBeStale is set when a blocking query or a lock notices staleness, until a consistent read succeeds. Only then does readTarget look for locks.
 	mayBeStale atomic.Bool
 	// unappliedLocks maps the keys of Consul locks that were just written through this node to their revisions, if it was behind.
@@ -230,8 +217,8 @@ type Server struct {
 	// queued maps the key and the session of a waiting lock request to its pending.left. The replica of an edge
 	// does not show that a session has left a queue.
 	queued sync.Map
-	// lastSession is the counter in the last session ID. It starts at a random value.
-	lastSession atomic.Uint32
+	// sessionIDs generates the IDs of sessions that have no idempotency key.
+	sessionIDs command.SessionIDs
 	// nodeName returns the name of this node without the cost of its whole status.
 	nodeName func() string
 	// toNetHTTP passes to net/http the connections that fast hands off.
@@ -252,7 +239,7 @@ type Server struct {
 	cancelGrace time.Duration
 }
 
-// New returns a Server for the node n. It panics if two of cfg.Metrics have the same name.
+// New returns a Server for the node n.
 func New(cfg Config, n Node) *Server {
 	cfg.fill()
 	s := &Server{
@@ -289,7 +276,8 @@ func New(cfg Config, n Node) *Server {
 		}
 	}
 
-	s.metrics = newMetrics(&s.cfg)
+	s.metrics = newMetrics()
+	AddMetrics(s, func() *metrics { return s.metrics }, serverMetrics)
 	AddMetrics(s, s.scrapeNode, nodeMetrics)
 
 	s.fast = fastconn.New(s.fastConfig(s.registerCore()))
@@ -327,6 +315,7 @@ func (s *Server) Serve(l net.Listener) error {
 	go s.watchReadiness()
 	go s.watchAccess()
 	go s.sampleTraffic()
+	go s.trackOutdated()
 	for _, task := range s.tasks {
 		go task(s.stopping)
 	}
@@ -351,6 +340,7 @@ func (s *Server) fastConfig(handlers map[string]fastconn.Handler) fastconn.Confi
 		Fields: []string{
 			"Accept", "Authorization", ifMatch, ifNoneMatch, ifUnmodifiedSince, headerIdempotencyKey, "X-Consul-Namespace", "X-Consul-Partition",
 			"X-Consul-Token", "X-Forwarded-For", HeaderReason, command.HeaderPurpose, headerRequestID, headerMinIndex, headerRootSite, "Forwarded", "Via",
+			"Accept-Language", "Referer",
 		},
 
 		ReadHeaderTimeout: s.cfg.ReadHeaderTimeout, WriteTimeout: s.cfg.WriteTimeout, IdleTimeout: s.cfg.IdleTimeout,

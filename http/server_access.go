@@ -31,8 +31,8 @@ type Access struct {
 	Proxies []netip.Prefix
 	// Host lists the addresses of the node's own host, in addition to loopback.
 	Host []netip.Addr
-	// Names lists the host names that the operator has configured for the web UI, and OwnNames those
-	// that the node has anyway. Both are accepted in the Origin header of a write.
+	// Names lists the host names that the operator has configured, and OwnNames those that the node
+	// has anyway. Both are accepted in the Host header, and in the Origin header of a write.
 	Names, OwnNames []string
 	// Connections limits the total number of open connections, and PerAddress the number from one
 	// address. Zero means no limit. Each stream and each blocking query counts as one connection, also with HTTP/2.
@@ -302,8 +302,8 @@ func forwardedAddress(text string) netip.Addr {
 	return a.Unmap().WithZone("")
 }
 
-// checkAccess rejects a request because of its client's address, its request rate or its Origin
-// header.
+// checkAccess rejects a request because of its client's address, its request rate, or its Host or
+// Origin header.
 func (x *Exchange) checkAccess() *Problem {
 	access := x.s.cfg.Access()
 	if p := x.checkAddress(access); p != nil {
@@ -321,6 +321,9 @@ func (x *Exchange) checkAccess() *Problem {
 				}
 			}
 		}
+	}
+	if p := x.checkHost(access); p != nil {
+		return p
 	}
 	return x.checkOrigin(access)
 }
@@ -357,13 +360,10 @@ func (x *Exchange) checkOrigin(access *Access) *Problem {
 		return Forbidden(fmt.Sprintf("cross-origin writes from %s are not allowed", origin[0]),
 			"use the node's own web UI; a reverse proxy must serve it over HTTPS, or pass the Host header unchanged (in nginx: proxy_set_header Host $http_host)")
 	}
-	host := strings.ToLower(strings.TrimSuffix(page.Hostname(), "."))
-	loopback := host == "localhost" || strings.HasSuffix(host, ".localhost")
-	if _, err := netip.ParseAddr(host); err == nil || loopback || slices.Contains(access.Names, host) || slices.Contains(access.OwnNames, host) {
-		return nil
+	if !access.knows(page.Hostname()) {
+		return errUnknownHost(page.Hostname())
 	}
-	return Forbidden(fmt.Sprintf("%s is not a known host name of this node", host),
-		"open the web UI at the node's IP address, or start the node with --http-names "+host)
+	return nil
 }
 
 // sameOrigin reports whether the browser sent r to page, which is the host and port in its Origin

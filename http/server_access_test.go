@@ -153,7 +153,7 @@ func TestAccess_RejectsCrossOriginWrites(t *testing.T) {
 			}
 			w := httptest.NewRecorder()
 			s.ServeHTTP(w, r)
-			refused := c.code == 403 && method != "GET"
+			refused := c.code == 403 && (method != "GET" || strings.HasPrefix(c.host, "evil"))
 			if (w.Code == 403) != refused {
 				t.Errorf("%s at %s of a page of %q: %d %s", method, c.host, c.origin, w.Code, w.Body)
 			}

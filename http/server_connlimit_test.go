@@ -34,7 +34,7 @@ func TestServer_RejectsClientsBeforeDescriptorsRunOut(t *testing.T) {
 	go func() { served <- s.Serve(l) }()
 	ask := func(c net.Conn) (int, string) {
 		t.Helper()
-		if _, err := io.WriteString(c, "GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n"); err != nil {
+		if _, err := io.WriteString(c, "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n"); err != nil {
 			t.Fatal(err)
 		}
 		r, err := nethttp.ReadResponse(bufio.NewReader(c), nil)

@@ -33,7 +33,7 @@ func takeTurns(t *testing.T, address string) *turnTaker {
 	_ = conn.SetDeadline(time.Now().Add(20 * time.Second)) // far below IdleTimeout
 	c := &turnTaker{conn.(*net.TCPConn), t, bufio.NewReader(conn)}
 	for i := range 100 {
-		c.send(fmt.Sprintf("PUT /v1/kv/k HTTP/1.1\r\nHost: h\r\nContent-Length: 2\r\n\r\n%02d", i))
+		c.send(fmt.Sprintf("PUT /v1/kv/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2\r\n\r\n%02d", i))
 		c.want("true")
 	}
 	return c
@@ -43,7 +43,9 @@ func takeTurns(t *testing.T, address string) *turnTaker {
 // started.
 func longTimeouts(c *Config) { c.ReadHeaderTimeout, c.BodyTimeout = time.Hour, time.Hour }
 
-func getRaw(key string) string { return "GET /v1/kv/" + key + "?raw HTTP/1.1\r\nHost: h\r\n\r\n" }
+func getRaw(key string) string {
+	return "GET /v1/kv/" + key + "?raw HTTP/1.1\r\nHost: localhost\r\n\r\n"
+}
 
 func (c *turnTaker) send(request string) {
 	c.t.Helper()
@@ -92,7 +94,7 @@ func TestLockstep_HandlesClientThatChangesBehavior(t *testing.T) {
 			c.wantEnd()
 		},
 		"it asks what net/http answers": func(c *turnTaker) {
-			c.send("GET /v1/kv/k?keys HTTP/1.1\r\nHost: h\r\n\r\n")
+			c.send("GET /v1/kv/k?keys HTTP/1.1\r\nHost: localhost\r\n\r\n")
 			c.want(`["k"]`)
 		},
 		// The client pipelines many requests before it reads any response, so the socket fills up.
@@ -126,7 +128,7 @@ func TestLockstep_ServesRequestThatArrivedEarly(t *testing.T) {
 	c.send(getRaw("k"))
 	<-begun
 	c.send(getRaw("k"))
-	other.send("DELETE /v1/kv/none HTTP/1.1\r\nHost: h\r\n\r\n")
+	other.send("DELETE /v1/kv/none HTTP/1.1\r\nHost: localhost\r\n\r\n")
 	other.want("true")
 	close(proceed)
 	c.want("99")

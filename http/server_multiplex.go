@@ -34,6 +34,7 @@ func (s *Server) getMultiplex(x *Exchange) error {
 		base.Header.Del(name)
 	}
 
+	x.Writer.WriteHeader(nethttp.StatusSwitchingProtocols) // only recorded, for the log and the metrics
 	conn, in, err := taker.Hijack()
 	if err != nil {
 		return err

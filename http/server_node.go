@@ -5,6 +5,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/guard"
+	"github.com/holdfast-db/holdfast/internal/effect"
 	"github.com/holdfast-db/holdfast/internal/nodestatus"
 )
 
@@ -68,4 +69,6 @@ type EdgeNode interface {
 	// CheckSession is called for a session that the edge does not hold. It returns nil if the
 	// session does not exist in the cluster, and otherwise the error to respond with.
 	CheckSession(ctx context.Context, id string) error
+	// ReviewRenaming asks a member for the effects of a copy or a move.
+	ReviewRenaming(ctx context.Context, q effect.Question) ([]effect.Verdict, error)
 }

@@ -15,7 +15,8 @@ type description struct {
 	Paths   map[string]map[string]struct {
 		OperationID string
 		Parameters  []parameter
-		Responses   map[string]any
+		RequestBody any
+		Responses   json.RawMessage
 	}
 	Components struct {
 		Parameters map[string]parameter
@@ -27,9 +28,11 @@ type parameter struct {
 	Name, In string
 }
 
+const descriptionFile = "../docs/openapi.json"
+
 func readDescription(t *testing.T) (d description, raw []byte) {
 	t.Helper()
-	raw, err := os.ReadFile("../docs/openapi.json")
+	raw, err := os.ReadFile(descriptionFile)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,7 +47,10 @@ func isDerived(rt route) bool {
 	return strings.HasPrefix(rt.path, planPath) && rt.path != planPath+"keys"
 }
 
-var pathParameter = regexp.MustCompile(`[*:]([a-z]+)`)
+var (
+	pathParameter = regexp.MustCompile(`[*:]([a-z]+)`)
+	successStatus = regexp.MustCompile(`"[123]\d\d":`)
+)
 
 // The routes and the OpenAPI description must list the same paths, methods and query parameters.
 // The route table already ensures that a handler reads no other parameter.
@@ -106,8 +112,8 @@ func TestOpenAPI_MatchesRoutes(t *testing.T) {
 			if !slices.Equal(got, exp) {
 				t.Errorf("%s: described with %v, reads %v", key, got, exp)
 			}
-			if op.OperationID == "" || len(op.Responses) == 0 {
-				t.Errorf("%s lacks an operation id or responses", key)
+			if op.OperationID == "" || !successStatus.Match(op.Responses) {
+				t.Errorf("%s lacks an operation id or a response of success", key)
 			}
 		}
 	}
@@ -170,9 +176,6 @@ func TestOpenAPI_IsServed(t *testing.T) {
 	w := ask(t, newTestServer(t, newFakeNode(), func(c *Config) { c.OpenAPI = raw }), "GET", "/v1/openapi.json", nil)
 	want(t, w, 200, string(raw))
 	wantHeaders(t, w, "Content-Type", "application/json")
-	if w := ask(t, newTestServer(t, newFakeNode()), "GET", "/v1/openapi.json", nil); w.Code != 404 {
-		t.Errorf("without a description: %d", w.Code)
-	}
 }
 
 func TestParams_HaveUniqueNames(t *testing.T) {

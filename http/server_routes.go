@@ -109,6 +109,9 @@ func (s *Server) routeTable() []route {
 		}},
 		// A transaction does not block.
 		{"PUT", "/v1/txn", s.putTxn, RuleData, Options{Params: ParamsOfConsistency | ParamsOfWaits, Idempotent: true, Edge: true, Effects: CheckedOnRequest}},
+		{"PUT", "/v1/deploy/*prefix", s.putDeploy, RuleData, Options{
+			Params: ParamsOfWaits | ParamSet(ParamCAS), Idempotent: true, Edge: true, Effects: AlwaysChecked,
+		}},
 		{"POST", "/v1/plan/keys", asDryRun(s.planKeys), RuleData, Options{Edge: true, Effects: onlyChecked}},
 		{"GET", "/v1/search/*prefix", s.getSearch, RuleData, Options{
 			Params: ParamsOfReads | ParamSet(ParamQ, ParamIn, ParamMatch, ParamSeparator, ParamRev, ParamLimit, ParamAfter, ParamHeld),
@@ -127,6 +130,7 @@ func (s *Server) routeTable() []route {
 		// Locks and sessions.
 		{"GET", "/v1/locks/*prefix", s.getLocks, RuleData, Options{Params: ParamsOfReads | ParamSet(ParamHeld), Edge: true}},
 		{"PUT", "/v1/lock/*key", s.putLock, RuleData, Options{Params: ParamSet(ParamSession, ParamWait, ParamKeep), Edge: true}},
+		{"POST", "/v1/lock/*key", s.postLock, RuleData, Options{Params: ParamSet(ParamSession), Edge: true}},
 		{"DELETE", "/v1/lock/*key", s.deleteLock, RuleData, Options{Params: ParamSet(ParamSession), Edge: true}},
 		{"DELETE", "/v1/lock-queue/*key", s.deleteWaiter, RuleData, Options{Params: ParamSet(ParamSession), Edge: true}},
 		{"PUT", "/v1/session/create", s.createSession, RuleData, Options{Params: ParamsOfWaits, Idempotent: true, Edge: true}},
@@ -150,6 +154,7 @@ func (s *Server) routeTable() []route {
 		{"GET", "/v1/agent/traffic", s.getTraffic, RuleAgentRead, Options{Edge: true}},
 		{"GET", "/v1/agent/members", s.getMembers, RuleToken, Options{Tolerated: paramsOfConsulStatus, Edge: true}},
 		{"GET", "/v1/catalog/datacenters", s.getDatacenters, RuleOpen, Options{Tolerated: paramsOfConsulStatus, Edge: true}},
+		{"GET", "/v1/catalog/services", s.getServices, RuleData, Options{Params: ParamsOfReads, Edge: true}},
 
 		// Cluster operations.
 		{"GET", "/v1/operator/raft/configuration", s.getRaftConfiguration, RuleOperatorRead, Options{Params: ParamsOfReads, ReadBarrier: true, Edge: true}},
@@ -212,21 +217,21 @@ func (s *Server) register(rt route) {
 	}
 	s.routes = append(s.routes, rt)
 	respond := s.responder(rt)
-	s.engine.Handle(rt.method, rt.path, handler(respond))
+	s.addToRouter(rt.method, rt.path, respond)
 	if rt.fast {
 		s.keyResponders[rt.method] = respond
 	}
 	if base, open := rt.base(); open {
 		rt.path = base
-		s.engine.Handle(rt.method, base, handler(s.responder(rt)))
+		s.addToRouter(rt.method, base, s.responder(rt))
 	}
 }
 
 // registerCore registers the routes of the core, and returns the handlers of those that fastconn serves, by
 // method. Redirects are off, because a client that follows one may turn its PUT into a GET.
 func (s *Server) registerCore() map[string]fastconn.Handler {
-	gin.SetMode(gin.ReleaseMode)
-	e := gin.New()
+	var e *gin.Engine
+	withoutRouterDebugging(func() { e = gin.New() })
 	e.RedirectTrailingSlash = false
 	e.RedirectFixedPath = false
 	e.HandleMethodNotAllowed = true
@@ -234,8 +239,8 @@ func (s *Server) registerCore() map[string]fastconn.Handler {
 	for _, rt := range s.routeTable() {
 		s.Handle(rt.method, rt.path, rt.handle, rt.rule, rt.Options)
 	}
-	e.NoRoute(handler(s.responder(route{path: "none", handle: s.noRoute, rule: RuleOpen, Options: Options{unscoped: true, Edge: true}})))
-	e.NoMethod(handler(s.responder(route{path: "none", handle: s.noMethod, rule: RuleOpen, Options: Options{unscoped: true, Edge: true}})))
+	e.NoRoute(handler(s.responder(route{path: "none", handle: s.noRoute, rule: RuleOpen, unscoped: true, Edge: true})))
+	e.NoMethod(handler(s.responder(route{path: "none", handle: s.noMethod, rule: RuleOpen, unscoped: true, Edge: true})))
 	fast := map[string]fastconn.Handler{}
 	for method, respond := range s.keyResponders {
 		fast[method] = func(w *fastconn.Response, r *nethttp.Request) bool { return respond(w, r) }

@@ -14,7 +14,7 @@ import (
 // rule and rejects weaker tokens.
 func TestRoutes_RequireTheirACLRule(t *testing.T) {
 	open := []string{
-		"/v1/status/leader", "/v1/status/peers", "/v1/catalog/datacenters", "/v1/openapi.json", "/v1/multiplex",
+		"/v1/status/leader", "/v1/status/peers", "/v1/catalog/datacenters", "/v1/catalog/services", "/v1/openapi.json", "/v1/multiplex",
 		"/healthz", "/readyz", "/", "/ui/{file}", "/v1/acl/bootstrap", "/v1/acl/replication", loginPath, logoutPath,
 	}
 	d, _ := readDescription(t)
@@ -50,10 +50,10 @@ func rulesFor(t *testing.T, method, path string) (right, weak string) {
 		enough, less = "read", "deny"
 	}
 	for rule, areas := range map[string][]string{
-		`key_prefix "" { policy = "?" } `:     {"kv", "search", "lock", "lock-queue", "locks", "txn", "journaled", "report", "copy", "copies", "move", "transfer", "bulk", "history", "validate", "plan", "changes", "internal"},
+		`key_prefix "" { policy = "?" } `:     {"kv", "search", "lock", "lock-queue", "locks", "txn", "journaled", "report", "copy", "copies", "move", "deploy", "transfer", "bulk", "history", "validate", "plan", "changes", "internal"},
 		`session_prefix "" { policy = "?" } `: {"session"},
 		`agent_prefix "" { policy = "?" } `:   {"agent", "replica", "metrics"},
-		`operator = "?" `:                     {"operator", "rollouts", "jobs", "ended-jobs", "mirrors", "site-policies", "site-labels", "quotas", "schemas", "schema-check", "usage", "edges"},
+		`operator = "?" `:                     {"operator", "rollouts", "jobs", "mirrors", "site-policies", "site-labels", "quotas", "schemas", "schema-check", "usage", "edges"},
 		`acl = "?" `:                          {"acl", "snapshot"},
 	} {
 		access := "write"
@@ -68,7 +68,7 @@ func rulesFor(t *testing.T, method, path string) (right, weak string) {
 	if (area == "quotas" || area == "schemas") && method == "GET" { // reading the keys is enough, too
 		weak = ""
 	}
-	if area == "lock" && method == "DELETE" { // it also destroys the session
+	if area == "lock" && method != "PUT" { // it also creates or destroys the session
 		right += `session_prefix "" { policy = "write" } `
 	}
 	switch {
@@ -102,6 +102,7 @@ func tryTokens(t *testing.T, method, path string) {
 		"/v1/copy":                   `{"From": "first", "To": "copied"}`,
 		"/v1/move":                   `{"From": "first", "To": "moved"}`,
 		"/v1/transfer":               `{"Apply": {"Mirror": "m"}}`,
+		"/v1/deploy/{prefix}":        `{"Keys": [{"Key": "a"}]}`,
 		"/v1/bulk/{prefix}":          `{"Key": "a"}`,
 		"/v1/validate/{prefix}":      `[{"Key": "a"}]`,
 		"/v1/schema-check/{prefix}":  `{"Format": "int"}`,

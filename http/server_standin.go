@@ -123,7 +123,8 @@ func (s *StandIn) ServeHTTP(w nethttp.ResponseWriter, r *nethttp.Request) {
 	case "/v1/replica/status":
 		w.Header()["Content-Type"] = kindJSON
 		_ = json.NewEncoder(w).Encode(command.ReplicaStatus{
-			Status: cmp.Or(string(disk.State), "starting"), SecondsSinceLastSuccess: -1, Staleness: -1, Damaged: []command.Corruption{}, Disk: disk.State,
+			Status:                  cmp.Or(string(disk.State), command.ReplicaStarting),
+			SecondsSinceLastSuccess: -1, Staleness: -1, Damaged: []command.Corruption{}, Disk: disk.State,
 		})
 	case "/metrics":
 		fmt.Fprintf(w, "holdfast_condition{code=%q,severity=%q,site=%q,subject=%q} 1\n", c.Code, c.Severity, c.Site, c.Subject)

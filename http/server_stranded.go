@@ -96,7 +96,9 @@ func (x *Exchange) dismiss() error {
 // noteStranded tells the Go client if the node is stranded, and dismisses any client that a stranded voter has failed.
 func (x *Exchange) noteStranded(status int) {
 	r := &x.s.readiness
-	if !r.stranded.Load() {
+	// The client repeats a refused request only if it is told, so a node that has just recovered must still tell it.
+	mayHaveRefused := x.beganStranded && status >= nethttp.StatusInternalServerError
+	if !r.stranded.Load() && !mayHaveRefused {
 		return
 	}
 	if x.ifStranded != "" {

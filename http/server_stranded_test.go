@@ -80,7 +80,7 @@ func TestHeartbeats_GoOnlyToClientsThatAskDirectly(t *testing.T) {
 		n := newFakeNode()
 		n.apply(&command.Put{Key: "a"})
 		inVirtualTime(t, n, func(t *testing.T, c net.Conn) {
-			fmt.Fprintf(c, "GET /v1/kv/a?index=1&wait=3500ms HTTP/1.1\r\nHost: h\r\n%s\r\n", header)
+			fmt.Fprintf(c, "GET /v1/kv/a?index=1&wait=3500ms HTTP/1.1\r\nHost: localhost\r\n%s\r\n", header)
 			all, _ := io.ReadAll(c) // until the idle timeout
 			interim, final, _ := strings.Cut(string(all), "HTTP/1.1 200")
 			if strings.Count(interim, "HTTP/1.1 100") != want || !strings.HasSuffix(final, "]") {
@@ -108,4 +108,26 @@ func TestBlockingQuery_KeepsWaitingIfItsReadOutlastsAnOutage(t *testing.T) {
 			t.Errorf("status %d", status)
 		}
 	})
+}
+
+func TestStrandedNode_MarksItsRefusalIfItRecoversBeforeResponding(t *testing.T) {
+	for _, result := range []error{command.ErrNoLeader, nil} {
+		n := newFakeNode()
+		n.apply(&command.Put{Key: "a"})
+		setReady := func(ready bool) {
+			n.mu.Lock()
+			n.status.Ready, n.status.State = ready, "Learner"
+			n.mu.Unlock()
+			<-time.After(strandedAfter + 2*readinessInterval) // in virtual time
+		}
+		n.read = func(context.Context, command.ReadOptions) error { setReady(true); return result }
+		inVirtualTime(t, n, func(t *testing.T, c net.Conn) {
+			setReady(false)
+			fmt.Fprintf(c, "GET /v1/kv/a HTTP/1.1\r\nHost: localhost\r\n%s: %s\r\n\r\n", heartbeat.HeaderIfStranded, heartbeat.Refuse)
+			all, _ := io.ReadAll(c) // until the idle timeout
+			if !strings.HasPrefix(string(all), "HTTP/1.1") || strings.Contains(string(all), heartbeat.HeaderStranded) != (result != nil) {
+				t.Errorf("after %v: %q", result, all)
+			}
+		})
+	}
 }

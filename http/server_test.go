@@ -72,7 +72,7 @@ func TestOversizedBody_GetsNo100Continue(t *testing.T) {
 	s := newTestServer(t, newFakeNode())
 	l, _ := listen(t, s)
 	c := dial(t, l)
-	_, _ = io.WriteString(c, "PUT /v1/kv/a HTTP/1.1\r\nHost: h\r\nContent-Length: 5000000\r\nExpect: 100-continue\r\n\r\n")
+	_, _ = io.WriteString(c, "PUT /v1/kv/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 5000000\r\nExpect: 100-continue\r\n\r\n")
 	res, err := nethttp.ReadResponse(bufio.NewReader(c), nil)
 	if err != nil || res.StatusCode != 413 {
 		t.Fatalf("%+v %v", res, err)
@@ -98,7 +98,7 @@ func TestServer_DisconnectsClientThatDoesNotRead(t *testing.T) {
 	s := newTestServer(t, n, func(c *Config) { c.WriteTimeout = 100 * time.Millisecond })
 	l, _ := listen(t, s)
 	c := dial(t, l)
-	_, _ = io.WriteString(c, "GET /v1/bulk/ HTTP/1.1\r\nHost: h\r\n\r\n")
+	_, _ = io.WriteString(c, "GET /v1/bulk/ HTTP/1.1\r\nHost: localhost\r\n\r\n")
 	select {
 	case err := <-ended:
 		if err == nil {
@@ -120,7 +120,7 @@ func TestServer_CancelsRequestWhenClientDisconnects(t *testing.T) {
 	}
 	l, _ := listen(t, newTestServer(t, n))
 	c := dial(t, l)
-	_, _ = io.WriteString(c, "PUT /v1/kv/a HTTP/1.1\r\nHost: h\r\nContent-Length: 1\r\n\r\nv")
+	_, _ = io.WriteString(c, "PUT /v1/kv/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\nv")
 	<-began
 	_ = c.Close()
 	select {
@@ -158,7 +158,7 @@ func TestShutdown_FinishesActiveRequests(t *testing.T) {
 	s := newTestServer(t, n)
 	l, _ := listen(t, s)
 	c := dial(t, l)
-	_, _ = io.WriteString(c, "PUT /v1/kv/a HTTP/1.1\r\nHost: h\r\nContent-Length: 1\r\n\r\nv")
+	_, _ = io.WriteString(c, "PUT /v1/kv/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\nv")
 	<-began
 	down := make(chan error, 1)
 	go func() { down <- s.Shutdown(context.Background()) }()
@@ -235,7 +235,7 @@ func TestShutdown_CancelsRequestsAtDeadline(t *testing.T) {
 	served := make(chan error, 1)
 	go func() { served <- s.Serve(l) }()
 	c := dial(t, l)
-	_, _ = io.WriteString(c, "PUT /v1/kv/a HTTP/1.1\r\nHost: h\r\nContent-Length: 1\r\n\r\nv")
+	_, _ = io.WriteString(c, "PUT /v1/kv/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\nv")
 	<-began
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()

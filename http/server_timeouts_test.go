@@ -99,14 +99,14 @@ func TestTimeouts_CloseStalledRequests(t *testing.T) {
 		name, request, text string
 		after               time.Duration
 	}{
-		{"value", "PUT /v1/kv/a HTTP/1.1\r\nHost: h\r\nContent-Length: 10\r\n\r\nhalf", "HTTP/1.1 408", 30 * time.Second},
-		{"chunked value", "PUT /v1/kv/a HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n", "HTTP/1.1 408", 30 * time.Second},
-		{"bulk", "PUT /v1/bulk/ HTTP/1.1\r\nHost: h\r\nContent-Length: 100\r\n\r\n{\"key\":", "HTTP/1.1 408", 30 * time.Second},
-		{"bulk with progress", "PUT /v1/bulk/ HTTP/1.1\r\nHost: h\r\nContent-Length: 100\r\n\r\n{\"key\":\"a\"}\n", `"status":408`, 30 * time.Second},
+		{"value", "PUT /v1/kv/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 10\r\n\r\nhalf", "HTTP/1.1 408", 30 * time.Second},
+		{"chunked value", "PUT /v1/kv/a HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n", "HTTP/1.1 408", 30 * time.Second},
+		{"bulk", "PUT /v1/bulk/ HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100\r\n\r\n{\"key\":", "HTTP/1.1 408", 30 * time.Second},
+		{"bulk with progress", "PUT /v1/bulk/ HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100\r\n\r\n{\"key\":\"a\"}\n", `"status":408`, 30 * time.Second},
 		{"headers", "GET /v1/kv/a HTTP/1.1\r\nHost:", "", 10 * time.Second},
 		{"nothing", "", "", 10 * time.Second},
-		{"body nobody reads", "DELETE /v1/kv/a HTTP/1.1\r\nHost: h\r\nContent-Length: 10\r\n\r\nhalf", "", 30 * time.Second},
-		{"next request", "GET /healthz HTTP/1.1\r\nHost: h\r\n\r\n", "HTTP/1.1 200", 2 * time.Minute},
+		{"body nobody reads", "DELETE /v1/kv/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 10\r\n\r\nhalf", "", 30 * time.Second},
+		{"next request", "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n", "HTTP/1.1 200", 2 * time.Minute},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			inVirtualTime(t, newFakeNode(), func(t *testing.T, c net.Conn) {
@@ -131,7 +131,7 @@ func TestTimeouts_AllowSlowUploadsThatProgress(t *testing.T) {
 			inVirtualTime(t, newFakeNode(), func(t *testing.T, c net.Conn) {
 				go func() {
 					w := bufio.NewWriter(c)
-					_, _ = io.WriteString(w, row.head+" HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n")
+					_, _ = io.WriteString(w, row.head+" HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n")
 					body := chunked{w}
 					for range 20 {
 						time.Sleep(7 * time.Second) // virtual
@@ -179,7 +179,7 @@ func TestPutBulk_ReportsCommittedRecordsAfterInterruption(t *testing.T) {
 				return command.Result{}, ctx.Err()
 			}
 		}
-		_, _ = io.WriteString(c, "PUT /v1/bulk/ HTTP/1.1\r\nHost: h\r\nContent-Length: 100\r\n\r\n{\"key\":\"a\"}\n{"+sendsNoMore)
+		_, _ = io.WriteString(c, "PUT /v1/bulk/ HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100\r\n\r\n{\"key\":\"a\"}\n{"+sendsNoMore)
 		synctest.Wait() // let the server handle the interruption
 		close(decided)
 		res, err := nethttp.ReadResponse(bufio.NewReader(c), nil)
@@ -202,7 +202,7 @@ func TestTimeouts_CloseTricklingBody(t *testing.T) {
 		gone := make(chan struct{})
 		go func() {
 			defer close(gone)
-			_, _ = io.WriteString(c, "PUT /v1/kv/a HTTP/1.1\r\nHost: h\r\nContent-Length: 100000\r\n\r\n")
+			_, _ = io.WriteString(c, "PUT /v1/kv/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100000\r\n\r\n")
 			for {
 				time.Sleep(time.Second) // virtual
 				if _, err := io.WriteString(c, "v"); err != nil {
@@ -240,10 +240,10 @@ func TestTimeouts_AllowResponseAfterLongWait(t *testing.T) {
 		return nil
 	}
 	for name, request := range map[string]string{
-		"put":  "PUT /v1/kv/a HTTP/1.1\r\nHost: h\r\nContent-Length: 1\r\n\r\nv",
-		"bulk": "PUT /v1/bulk/ HTTP/1.1\r\nHost: h\r\nContent-Length: 11\r\n\r\n{\"key\":\"a\"}",
-		"get":  "GET /v1/kv/a?raw HTTP/1.1\r\nHost: h\r\n\r\n",
-		"none": "GET /v1/kv/none HTTP/1.1\r\nHost: h\r\n\r\n",
+		"put":  "PUT /v1/kv/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\nv",
+		"bulk": "PUT /v1/bulk/ HTTP/1.1\r\nHost: localhost\r\nContent-Length: 11\r\n\r\n{\"key\":\"a\"}",
+		"get":  "GET /v1/kv/a?raw HTTP/1.1\r\nHost: localhost\r\n\r\n",
+		"none": "GET /v1/kv/none HTTP/1.1\r\nHost: localhost\r\n\r\n",
 	} {
 		t.Run(name, func(t *testing.T) {
 			inVirtualTime(t, n, func(t *testing.T, c net.Conn) {

@@ -1,13 +1,12 @@
 package http
 
 import (
-	"crypto/rand"
 	"crypto/sha256"
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
 	nethttp "net/http"
+	"slices"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -27,6 +26,9 @@ const (
 	maxSessionBody = 64 << 10
 	// maxSessionID is the maximum length of a session ID in a request.
 	maxSessionID = command.MaxOnceKey
+
+	sessionTooLarge = "Session is too large"
+	hintSessionSize = "shorten the session's name or its list of checks"
 )
 
 // sessionRequest is the body of a request to create a session. Field names are matched
@@ -37,7 +39,7 @@ type sessionRequest struct {
 	Behavior             command.Behavior
 	TTL                  string
 	NodeChecks, Checks   []string // Checks is what older clients call NodeChecks
-	ServiceChecks        []json.RawMessage
+	ServiceChecks        []struct{ ID string }
 	Namespace, Partition string
 }
 
@@ -89,28 +91,21 @@ func (s *Server) createSession(x *Exchange) error {
 	return x.ReplyValue(struct{ ID string }{create.Session.ID})
 }
 
-// sessionID returns the ID for a new session. The ID has a counter and 90 random bits. The counter puts
-// the records of consecutive sessions next to each other, so that they change few pages of the store.
-//
-// If the request has an idempotency key, the ID is instead derived from the key and the request, so that
-// every node assigns the same ID to a retry. A retry after the retention period finds the session if it
-// still exists, and otherwise creates a new session with the same ID.
+// sessionID returns the ID for a new session. If the request has an idempotency key, the ID is derived from
+// the key and the request, so that every node assigns the same ID to a retry. A retry after the retention period
+// finds the session if it still exists, and otherwise creates a new session with the same ID.
 func (s *Server) sessionID(create command.Command) string {
-	var id [16]byte
-	if once, ok := create.(*command.Once); ok {
-		sum := sha256.Sum256(fmt.Appendf(nil, "session %s %q %x", s.status.Status().Cluster.ID, once.Key, once.Request))
-		copy(id[:], sum[:])
-		return uuidOf(id, 8) // the UUID version for custom formats
+	once, ok := create.(*command.Once)
+	if !ok {
+		return s.sessionIDs.Next()
 	}
-	_, _ = rand.Read(id[:]) // never fails
-	s.lastSession.CompareAndSwap(0, binary.BigEndian.Uint32(id[:]))
-	binary.BigEndian.PutUint32(id[:], s.lastSession.Add(1))
-	return uuidOf(id, 4)
+	sum := sha256.Sum256(fmt.Appendf(nil, "session %s %q %x", s.status.Status().Cluster.ID, once.Key, once.Request))
+	return command.UUID(sum[:]).OfVersion(8).String() // the version for custom formats
 }
 
 // readSession parses the optional body of a request to create a session.
 func (x *Exchange) readSession() (command.Session, error) {
-	body, err := x.ReadBody(maxSessionBody, "Session is too large", "shorten the session's name or its list of checks")
+	body, err := x.ReadBody(maxSessionBody, sessionTooLarge, hintSessionSize)
 	if err != nil {
 		return command.Session{}, err
 	}
@@ -155,12 +150,15 @@ func (r *sessionRequest) session(ttlMin time.Duration) (command.Session, error) 
 	default:
 		v.NodeChecks = []string{nodeCheck}
 	}
-	if len(r.ServiceChecks) > 0 {
-		checks, err := json.Marshal(r.ServiceChecks)
-		if err != nil {
-			return v, err
+	// Holdfast runs no health checks, so none could end the session. Consul rejects an unregistered check in these words.
+	named := slices.Concat(r.NodeChecks, r.Checks)
+	for _, check := range r.ServiceChecks {
+		named = append(named, check.ID)
+	}
+	for _, check := range named {
+		if check != nodeCheck {
+			return v, badSession("Missing check '"+check+"' registration", "Holdfast has no health checks; remove the check, and give the session a TTL")
 		}
-		v.ServiceChecks = checks
 	}
 	return v, nil
 }
@@ -186,7 +184,7 @@ func (x *Exchange) sessionOf() (string, error) {
 // destroySession serves PUT /v1/session/destroy/ID.
 func (s *Server) destroySession(x *Exchange) error { return x.endSession(false) }
 
-// revokeSession serves PUT /v1/session/revoke/ID. It is not a parameter of destroySession, so that an older node rejects it.
+// revokeSession serves PUT /v1/session/revoke/ID.
 func (s *Server) revokeSession(x *Exchange) error { return x.endSession(true) }
 
 func (x *Exchange) endSession(revoke bool) error {
@@ -198,11 +196,7 @@ func (x *Exchange) endSession(revoke bool) error {
 	if queued && x.Query.Get(ParamMatch) != "queued" {
 		return BadRequest("Invalid match: must be queued")
 	}
-	_, err = x.Propose(&command.SessionDestroy{ID: id, Revoke: revoke, OnlyQueued: queued})
-	if queued && needsUpgrade(err) {
-		_, err = x.Propose(&command.SessionDestroy{ID: id, Revoke: revoke})
-	}
-	if err != nil {
+	if _, err := x.Propose(&command.SessionDestroy{ID: id, Revoke: revoke, OnlyQueued: queued}); err != nil {
 		return err
 	}
 	return x.ReplyValue(true)

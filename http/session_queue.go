@@ -2,9 +2,8 @@ package http
 
 import (
 	"bytes"
+	"encoding/base64"
 	"errors"
-	"fmt"
-	nethttp "net/http"
 	"strconv"
 	"strings"
 
@@ -36,9 +35,7 @@ func (s *Server) putLock(x *Exchange) error {
 	if err != nil {
 		return err
 	}
-	// An edge would forward the write of a key that it does not hold, but could not see the session's
-	// turn. The write reports all other errors.
-	if _, err := x.lockRecord(key); errors.Is(err, command.ErrOutsideSubset) {
+	if err := x.checkLockInSubset(key); err != nil {
 		return err
 	}
 	if len(c.Value) <= smallLockValue {
@@ -51,6 +48,70 @@ func (s *Server) putLock(x *Exchange) error {
 		return namingSession(err, session)
 	}
 	return x.ReplyValue(held)
+}
+
+// postLock serves POST /v1/lock/KEY. It creates a session and tries once to acquire the lock with it, in one
+// write. The client chooses the session's ID, so that it can end the session even if it gets no response.
+func (s *Server) postLock(x *Exchange) error {
+	key, id, err := x.lockParams()
+	if err != nil {
+		return err
+	}
+	if !IsUUID(id) {
+		return BadRequest("Invalid session: " + strconv.Quote(id) + " is not a UUID").Advise("generate a random UUID for each request")
+	}
+	session, value, err := x.readSessionAndValue(key)
+	if err != nil {
+		return err
+	}
+	if err := x.checkLockInSubset(key); err != nil {
+		return err
+	}
+	session.ID = id
+	fill(&session.Node, s.nodeName())
+	res, err := x.Propose(&command.Lock{Key: key, Session: id, Value: value, Keep: value == nil, Create: &session})
+	// The first code would send the client to another node. An edge gets the second from an older upstream.
+	if errors.Is(err, command.ErrCommandLevel) || errors.Is(err, command.ErrInvalidCommand) {
+		return BadRequest("Unsupported request: a member runs an older protocol version").Advise("create the session first, and then use PUT")
+	} else if err != nil {
+		return err
+	}
+	return x.ReplyValue(res.OK)
+}
+
+// readSessionAndValue parses the optional body of POST /v1/lock/KEY. Each of its two parts has its usual size limit.
+func (x *Exchange) readSessionAndValue(key string) (_ command.Session, value []byte, _ error) {
+	maxValue := x.s.cfg.MaxValue
+	body, err := x.ReadBody(maxSessionBody+int64(base64.StdEncoding.EncodedLen(int(maxValue))), "Request is too large", hintMaxValue)
+	if err != nil {
+		return command.Session{}, nil, err
+	}
+	var r struct {
+		sessionRequest
+		Value []byte
+	}
+	if len(body) > 0 {
+		if err := Decode(body, &r); err != nil {
+			return command.Session{}, nil, BadRequest("Request decode failed: " + err.Error())
+		}
+	}
+	if size := int64(len(r.Value)); size > maxValue {
+		return command.Session{}, nil, valueTooLarge(key, SizesOf(size, maxValue))
+	}
+	if size := int64(len(body) - base64.StdEncoding.EncodedLen(len(r.Value))); size > maxSessionBody {
+		return command.Session{}, nil, TooLarge(sessionTooLarge+" ("+SizesOf(size, maxSessionBody)+")", hintSessionSize)
+	}
+	session, err := r.session(x.s.cfg.SessionTTLMin)
+	return session, r.Value, err
+}
+
+// checkLockInSubset returns command.ErrOutsideSubset if this node is an edge that does not hold key. It would forward
+// the write, but could not see the session's turn. The write reports all other errors.
+func (x *Exchange) checkLockInSubset(key string) error {
+	if _, err := x.lockRecord(key); errors.Is(err, command.ErrOutsideSubset) {
+		return err
+	}
+	return nil
 }
 
 // deleteLock serves DELETE /v1/lock/KEY. It releases the lock or leaves its queue, destroys the
@@ -68,8 +129,7 @@ func (s *Server) deleteLock(x *Exchange) error {
 }
 
 // deleteWaiter serves DELETE /v1/lock-queue/KEY. It leaves the queue and keeps the session. It releases no lock, because
-// a delayed release could take the lock from the same session after it has acquired it again. It is a route of its
-// own because an older node would ignore a parameter of deleteLock, and destroy the session.
+// a delayed release could take the lock from the same session after it has acquired it again.
 func (s *Server) deleteWaiter(x *Exchange) error {
 	key, session, err := x.lockParams()
 	if err != nil {
@@ -101,23 +161,7 @@ func (x *Exchange) lockParams() (key, session string, err error) {
 	case len(session) > maxSessionID:
 		return "", "", BadRequest("Session id is too long (" + SizesOf(int64(len(session)), maxSessionID) + ")")
 	}
-	return key, session, x.checkQueuesSupported()
-}
-
-// checkQueuesSupported fails unless all members support lock queues. It returns the same error as an
-// unknown path, so that clients fall back as they do at an older node.
-func (x *Exchange) checkQueuesSupported() error {
-	members, _, err := ReadFrom(x, command.ReadOptions{Mode: command.ReadStale}, command.View.Members)
-	for _, m := range members {
-		if m.Level < command.LevelQueues {
-			return &Problem{
-				Status: nethttp.StatusNotFound, Code: codeUnknownPath,
-				Text: fmt.Sprintf("Lock queues require protocol version %d, but %s supports only version %d", command.LevelQueues, m.Name, m.Level),
-				Hint: "upgrade all members, or use the acquire and release parameters of PUT /v1/kv",
-			}
-		}
-	}
-	return err
+	return key, session, nil
 }
 
 // seenLock is a lock as this node's replica has it.

@@ -2,7 +2,9 @@ package http
 
 import (
 	"context"
+	"encoding/base64"
 	"net/http/httptest"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,12 +22,6 @@ func TestPutLock_RejectsBadRequests(t *testing.T) {
 	for _, target := range []string{"k", "?session=s", "k?session=s&keep", "k?session=s&keep=maybe", "k?session=s&wait=soon", "k?session=s&flags=1"} {
 		if res := ask(t, s, "PUT", "/v1/lock/"+target, "value"); res.Code != 400 {
 			t.Errorf("%s: status %d", target, res.Code)
-		}
-	}
-	n.level = command.LevelQueues - 1
-	for _, method := range []string{"PUT", "DELETE"} {
-		if res := ask(t, s, method, "/v1/lock/k?session=s", ""); res.Code != 404 {
-			t.Errorf("%s with an older member: status %d", method, res.Code)
 		}
 	}
 }
@@ -114,5 +110,61 @@ func TestPutLock_WithdrawsAWaiterWhoseTokenIsRevoked(t *testing.T) {
 				t.Errorf("%s: status %d, withdrawn: %v", how, w.Code, withdrawn)
 			}
 		})
+	}
+}
+
+const newSessionID = "0d5f3a52-7c1e-4b8a-9e46-2f1b6c9d8a70"
+
+func TestPostLock_ProposesTheSessionWithTheLock(t *testing.T) {
+	for body, keep := range map[string]bool{`{"TTL":"10s"}`: true, `{"TTL":"10s","Value":null}`: true, `{"TTL":"10s","Value":""}`: false} {
+		n := newFakeNode()
+		n.propose = func(_ context.Context, c command.Command) (command.Result, error) {
+			l := c.(*command.Lock)
+			if s := l.Create; l.Keep != keep || s.ID != newSessionID || s.TTL != "10s" || s.LockDelay != defaultLockDelay || s.Node == "" {
+				t.Errorf("%s: proposed %+v with %+v", body, l, s)
+			}
+			return command.Result{OK: true}, command.Validate(c)
+		}
+		want(t, ask(t, newTestServer(t, n), "POST", "/v1/lock/k?session="+newSessionID, body), 200, "true")
+	}
+}
+
+func TestPostLock_RejectsWhatTheSeparateRequestsWould(t *testing.T) {
+	n := newFakeNode()
+	n.propose = func(context.Context, command.Command) (command.Result, error) {
+		return command.Result{}, command.ErrCommandLevel
+	}
+	s := newTestServer(t, n)
+	for _, c := range []struct {
+		session, body string
+		status        int
+		text          string
+	}{
+		{"s", "", 400, "not a UUID"},
+		{newSessionID, `{"Value":"?"}`, 400, "decode failed"},
+		{newSessionID, `{"TTL":"1ns"}`, 500, "Invalid Session TTL"},
+		{newSessionID, `{"Name":"` + strings.Repeat("a", maxSessionBody) + `"}`, 413, sessionTooLarge},
+		{newSessionID, `{"Value":"` + base64.StdEncoding.EncodeToString(make([]byte, s.cfg.MaxValue+1)) + `"}`, 413, "Value for key"},
+		{newSessionID, "", 400, "older protocol version"},
+	} {
+		if res := ask(t, s, "POST", "/v1/lock/k?session="+c.session, c.body); res.Code != c.status || !strings.Contains(res.Body.String(), c.text) {
+			t.Errorf("%.40s: status %d: %s", c.body, res.Code, res.Body)
+		}
+	}
+	_, edge := shopEdge(t)
+	if res := ask(t, edge, "POST", "/v1/lock/out/a?session="+newSessionID, ""); res.Code != 421 {
+		t.Errorf("at an edge: status %d: %s", res.Code, res.Body)
+	}
+}
+
+func TestPostLock_NeedsAccessToTheKeyAndToSessions(t *testing.T) {
+	const key, session = `key "k" { policy = "write" } `, `session_prefix "" { policy = "write" }`
+	for rules, status := range map[string]int{key: 403, session: 403, key + session: 200} {
+		s := newGuarded(t)
+		secret, _ := s.token(rules)
+		s.n.propose = func(context.Context, command.Command) (command.Result, error) { return command.Result{OK: true}, nil }
+		if res := ask(t, s, "POST", "/v1/lock/k?session="+newSessionID, "", "X-Consul-Token", secret); res.Code != status {
+			t.Errorf("%s: status %d: %s", rules, res.Code, res.Body)
+		}
 	}
 }

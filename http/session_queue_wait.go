@@ -93,14 +93,11 @@ func (w *lockWaiter) attempt() (held, again bool, err error) {
 	switch {
 	case err != nil:
 		return false, false, err
-	case handedOver && !res.NeedsJournal && needsNoClaim(began):
+	case handedOver && !res.NeedsJournal && !x.awaitsReplication() && needsNoClaim(began):
 		x.IndexHeader(rec.revision)
 		return true, false, nil
 	case !turn && w.fresh && withdraws:
 		res, err := x.Propose(w.withdrawal(command.WithdrawIfFresh))
-		if needsUpgrade(err) {
-			return false, true, nil // a node is too old, so wait until the session is no longer fresh
-		}
 		return res.OK, false, err
 	default:
 		return false, turn || w.fresh, nil
@@ -115,15 +112,11 @@ func (w *lockWaiter) hasLeft(err error) bool {
 // propose proposes the lock. Only the first command of a request joins the queue, so that a later one does
 // not bring back a session that has left.
 func (w *lockWaiter) propose() (command.Result, error) {
-	members, _, _ := ReadFrom(w.x, command.ReadOptions{Mode: command.ReadStale}, command.View.Members) // the leader checks too
-	if w.lock.Wait && command.AllSupport(members, command.LevelFleets) {
-		c := *w.lock
+	c := *w.lock
+	if c.Wait {
 		c.Attended, c.Resume = true, w.unlist != nil
-		if res, err := w.x.Propose(&c); !needsUpgrade(err) {
-			return res, err
-		}
 	}
-	return w.x.Propose(w.lock)
+	return w.x.Propose(&c)
 }
 
 // abandon withdraws a waiter whose request has failed. If that fails too, the session delays the others like
@@ -157,11 +150,6 @@ func (w *lockWaiter) abandon(cause error) (held bool, err error) {
 func isForbidden(err error) bool {
 	p, ok := AsProblem(err)
 	return (ok && p.Code == codeForbidden) || errors.Is(err, command.ErrForbidden)
-}
-
-// needsUpgrade reports whether a command was rejected because a node is too old for it.
-func needsUpgrade(err error) bool {
-	return errors.Is(err, command.ErrCommandLevel) || errors.Is(err, command.ErrInvalidCommand)
 }
 
 // leavesValue reports whether the client seems to have died with a value in the queue. After any

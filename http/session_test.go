@@ -27,7 +27,7 @@ func created(t testing.TB, n *fakeNode) command.Session {
 	return c.(*command.SessionCreate).Session
 }
 
-var uuid = regexp.MustCompile(`^[0-9a-f]{8}-[0-9a-f]{4}-[48][0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$`)
+var sessionIDForm = regexp.MustCompile(`^[0-9a-f]{8}-[0-9a-f]{4}-[48][0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$`)
 
 func TestCreateSession_AppliesBodyAndDefaults(t *testing.T) {
 	usual := command.Session{Node: "n1", LockDelay: 15 * time.Second, Behavior: command.BehaviorRelease, NodeChecks: []string{"serfHealth"}}
@@ -43,39 +43,36 @@ func TestCreateSession_AppliesBodyAndDefaults(t *testing.T) {
 		return with(func(s *command.Session) { s.NodeChecks = names })
 	}
 	for body, exp := range map[string]command.Session{
-		"":                                    usual,
-		"{}":                                  usual,
-		`null`:                                usual,
-		`{"Unknown":{"a":[1]}}`:               usual,
-		`{"Namespace":"default"}`:             usual,
-		`{"LockDelay":"15s"}`:                 delay(15 * time.Second),
-		`{"lockdelay":"5000ms"}`:              delay(5 * time.Second),
-		`{"LockDelay":"0.001s"}`:              delay(time.Millisecond),
-		`{"LockDelay":15}`:                    delay(15 * time.Second),
-		`{"LockDelay":0.5}`:                   delay(500 * time.Millisecond),
-		`{"LockDelay":999}`:                   delay(time.Minute),
-		`{"LockDelay":1000}`:                  delay(time.Microsecond),
-		`{"LockDelay":15000000000}`:           delay(15 * time.Second),
-		`{"LockDelay":"7ns"}`:                 delay(7 * time.Second),
-		`{"LockDelay":"5m"}`:                  delay(time.Minute),
-		`{"LockDelay":1e300}`:                 delay(time.Minute),
-		`{"LockDelay":"0s"}`:                  delay(0),
-		`{"LockDelay":0}`:                     delay(0),
-		`{"LockDelay":null}`:                  usual,
-		`{"NodeChecks":[]}`:                   checks(),
-		`{"Checks":[]}`:                       checks(),
-		`{"Checks":["a","b"]}`:                checks("a", "b"),
-		`{"NodeChecks":["a"],"Checks":["b"]}`: checks("a"),
-		`{"NodeChecks":null}`:                 usual,
+		"":                          usual,
+		"{}":                        usual,
+		`null`:                      usual,
+		`{"Unknown":{"a":[1]}}`:     usual,
+		`{"Namespace":"default"}`:   usual,
+		`{"LockDelay":"15s"}`:       delay(15 * time.Second),
+		`{"lockdelay":"5000ms"}`:    delay(5 * time.Second),
+		`{"LockDelay":"0.001s"}`:    delay(time.Millisecond),
+		`{"LockDelay":15}`:          delay(15 * time.Second),
+		`{"LockDelay":0.5}`:         delay(500 * time.Millisecond),
+		`{"LockDelay":999}`:         delay(time.Minute),
+		`{"LockDelay":1000}`:        delay(time.Microsecond),
+		`{"LockDelay":15000000000}`: delay(15 * time.Second),
+		`{"LockDelay":"7ns"}`:       delay(7 * time.Second),
+		`{"LockDelay":"5m"}`:        delay(time.Minute),
+		`{"LockDelay":1e300}`:       delay(time.Minute),
+		`{"LockDelay":"0s"}`:        delay(0),
+		`{"LockDelay":0}`:           delay(0),
+		`{"LockDelay":null}`:        usual,
+		`{"NodeChecks":[]}`:         checks(),
+		`{"Checks":[]}`:             checks(),
+		`{"Checks":["serfHealth"]}`: usual,
+		`{"NodeChecks":["serfHealth"],"ServiceChecks":[]}`: usual,
+		`{"NodeChecks":null}`:                              usual,
 		`{"name":"lock","NODE":"other","behavior":"delete","ttl":"15s"}`: with(func(s *command.Session) {
 			s.Name, s.Node, s.Behavior, s.TTL = "lock", "other", command.BehaviorDelete, "15s"
 		}),
 		`{"TTL":"0s"}`:  with(func(s *command.Session) { s.TTL = "0s" }),
 		`{"TTL":"10s"}`: with(func(s *command.Session) { s.TTL = "10s" }),
 		`{"TTL":"24h"}`: with(func(s *command.Session) { s.TTL = "24h" }),
-		`{"ServiceChecks":[ {"ID":"web", "Namespace":""} ]}`: with(func(s *command.Session) {
-			s.ServiceChecks = json.RawMessage(`[{"ID":"web","Namespace":""}]`)
-		}),
 	} {
 		n := newFakeNode()
 		n.propose = alwaysResult(command.Result{OK: true, Revision: 8})
@@ -85,7 +82,7 @@ func TestCreateSession_AppliesBodyAndDefaults(t *testing.T) {
 			continue
 		}
 		got := created(t, n)
-		if !uuid.MatchString(got.ID) || w.Body.String() != `{"ID":"`+got.ID+`"}` {
+		if !sessionIDForm.MatchString(got.ID) || w.Body.String() != `{"ID":"`+got.ID+`"}` {
 			t.Errorf("%s: answered %s for %q", body, w.Body, got.ID)
 		}
 		exp.ID = got.ID
@@ -117,12 +114,16 @@ func TestCreateSession_RejectsInvalidBody(t *testing.T) {
 		`{"ServiceChecks":{}}`:      {400, "Request decode failed: "},
 		`{"Namespace":"other"}`:     {400, `Invalid Namespace: "other" does not exist here`},
 		`{"Partition":"other"}`:     {400, `Invalid Partition: "other" does not exist here`},
-		`{"Behavior":"x"}`:          {500, "Invalid Behavior setting 'x'"},
-		`{"TTL":"9.999s"}`:          {500, "Invalid Session TTL '9.999s', must be between 10s and 24h0m0s"},
-		`{"TTL":"24h1ns"}`:          {500, "Invalid Session TTL"},
-		`{"TTL":"-15s"}`:            {500, "Invalid Session TTL"},
-		`{"TTL":"15"}`:              {500, "Invalid Session TTL '15': "},
-		`{"Name":"` + strings.Repeat("n", 64<<10) + `"}`: {413, "Session is too large (65547 > 65536 bytes)"},
+		`{"Checks":["disk"]}`:       {500, "Missing check 'disk' registration"},
+		`{"NodeChecks":["serfHealth","disk"],"TTL":"15s"}`: {500, "Missing check 'disk' registration"},
+		`{"NodeChecks":[],"Checks":["disk"]}`:              {500, "Missing check 'disk' registration"},
+		`{"ServiceChecks":[{"ID":"service:web"}]}`:         {500, "Missing check 'service:web' registration"},
+		`{"Behavior":"x"}`:                                 {500, "Invalid Behavior setting 'x'"},
+		`{"TTL":"9.999s"}`:                                 {500, "Invalid Session TTL '9.999s', must be between 10s and 24h0m0s"},
+		`{"TTL":"24h1ns"}`:                                 {500, "Invalid Session TTL"},
+		`{"TTL":"-15s"}`:                                   {500, "Invalid Session TTL"},
+		`{"TTL":"15"}`:                                     {500, "Invalid Session TTL '15': "},
+		`{"Name":"` + strings.Repeat("n", 64<<10) + `"}`:   {413, "Session is too large (65547 > 65536 bytes)"},
 	} {
 		n := newFakeNode()
 		w := ask(t, newTestServer(t, n), "PUT", "/v1/session/create", body)
@@ -176,7 +177,7 @@ func TestCreateSession_RetryGetsSameID(t *testing.T) {
 		return created(t, n)
 	}
 	first := create("n1", "c", "k1", `{"Name":"a"}`)
-	if !uuid.MatchString(first.ID) || first.Node != "n1" {
+	if !sessionIDForm.MatchString(first.ID) || first.Node != "n1" {
 		t.Errorf("created %+v", first)
 	}
 	if again := create("n2", "c", "k1", ` {"name":"a", "TTL":""}`); again.ID != first.ID {
@@ -320,7 +321,8 @@ func FuzzSessionBody(f *testing.F) {
 		n := newFakeNode()
 		w := ask(t, newTestServer(t, n), "PUT", "/v1/session/create", string(body))
 		if w.Code != 200 {
-			if (w.Code != 400 && w.Code != 413 && (w.Code != 500 || !strings.HasPrefix(w.Body.String(), "Invalid "))) || len(n.proposed) > 0 {
+			asInConsul := w.Code == 500 && (strings.HasPrefix(w.Body.String(), "Invalid ") || strings.HasPrefix(w.Body.String(), "Missing check "))
+			if (w.Code != 400 && w.Code != 413 && !asInConsul) || len(n.proposed) > 0 {
 				t.Errorf("%d %q, proposed %+v", w.Code, w.Body, n.proposed)
 			}
 			return

@@ -109,7 +109,7 @@ func (s *Server) getMembers(x *Exchange) error {
 	for _, site := range sites {
 		for _, sv := range site.Servers {
 			m := s.member(sv.Name, sv.ID, site.Name, sv.Address, !sv.Voter && sv.Role != command.RoleVoter)
-			if sv.State == "unreachable" {
+			if sv.State == command.ReplicaUnreachable {
 				m.Status = memberFailed
 			}
 			members = append(members, m)
@@ -132,6 +132,22 @@ func (s *Server) member(name, id, site, address string, learner bool) agentMembe
 
 // getDatacenters serves GET /v1/catalog/datacenters. The list always has one entry.
 func (s *Server) getDatacenters(x *Exchange) error { return x.ReplyValue([]string{s.cfg.Datacenter}) }
+
+// getServices serves GET /v1/catalog/services, which the health checks of Consul's clients read. The catalog is always
+// empty, so a blocking query lasts for its whole wait.
+func (s *Server) getServices(x *Exchange) error {
+	opts, err := x.ReadOptions()
+	if err != nil {
+		return err
+	}
+	index := uint64(1)
+	info, err := x.block(command.Target{Kind: command.TargetMembers}, opts, func(command.View) error { return nil }, &index)
+	if err != nil {
+		return x.FailRead(&info, err)
+	}
+	x.ReadHeaders(&info, index)
+	return x.ReplyValue(struct{}{})
+}
 
 // splitAddress splits an address into host and port. The port is 0 if it is missing or not a
 // number.
@@ -215,9 +231,6 @@ func (s *Server) getReplicas(x *Exchange) error {
 }
 
 func (s *Server) getOpenAPI(x *Exchange) error {
-	if len(s.cfg.OpenAPI) == 0 {
-		return s.noRoute(x)
-	}
 	x.out = append(x.out, s.cfg.OpenAPI...)
 	return x.reply(nethttp.StatusOK, kindJSON)
 }

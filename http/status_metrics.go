@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	nethttp "net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -35,15 +36,13 @@ var (
 		Help:    "Duration of HTTP requests, from receiving the headers to the end of the response. An import or undo that fails midway has the code of its failure.",
 		Buckets: []float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 30},
 	}
-	requestLabels    = []string{"route", "method", "code"}
-	requestsInFlight = prometheus.GaugeOpts{
-		Name: "holdfast_http_requests_in_flight", Help: "Number of HTTP requests in progress.",
-	}
-	refusedConnections = prometheus.CounterOpts{
-		Name: "holdfast_http_refused_connections_total", Help: "Client connections rejected to reserve file descriptors for the disk and for other nodes.",
-	}
-	quotaRejections = prometheus.CounterOpts{
-		Name: "holdfast_http_quota_rejections_total", Help: "Requests that got status 507 because they would exceed the quota of a prefix.",
+	requestLabels = []string{"route", "method", "code"}
+	serverMetrics = []MetricOf[*metrics]{
+		Gauge("http_requests_in_flight", "Number of HTTP requests in progress.", func(m *metrics) float64 { return float64(m.inFlight.Load()) }),
+		Counter("http_refused_connections_total", "Client connections rejected to reserve file descriptors for the disk and for other nodes.",
+			func(m *metrics) uint64 { return m.refused.Load() }),
+		Counter("http_quota_rejections_total", "Requests that got status 507 because they would exceed the quota of a prefix.",
+			func(m *metrics) uint64 { return m.overQuota.Load() }),
 	}
 )
 
@@ -53,25 +52,14 @@ type MetricInfo struct {
 	Labels           []string
 }
 
-// DescribeMetrics lists every holdfast_ metric that a server can export if Config.Metrics is
-// others. It includes those that are absent from a scrape until they have a value.
-func DescribeMetrics(others []Metric) []MetricInfo {
-	all := []MetricInfo{
-		conditionMetric,
-		{requestSeconds.Name, "histogram", requestSeconds.Help, requestLabels},
-		{requestsInFlight.Name, "gauge", requestsInFlight.Help, nil},
-		{refusedConnections.Name, "counter", refusedConnections.Help, nil},
-		{quotaRejections.Name, "counter", quotaRejections.Help, nil},
-	}
-	all = append(all, Describe(nodeMetrics)...)
-
-	for _, m := range others {
-		all = append(all, MetricInfo{m.Name, metricTypes[m.Counter], m.Help, nil})
-	}
-	return all
+// DescribeMetrics lists the holdfast_ metrics that a server exports by itself. It includes those that are absent
+// from a scrape until they have a value.
+func DescribeMetrics() []MetricInfo {
+	requests := MetricInfo{requestSeconds.Name, "histogram", requestSeconds.Help, requestLabels}
+	return slices.Concat([]MetricInfo{conditionMetric, requests}, Describe(serverMetrics), Describe(nodeMetrics))
 }
 
-func newMetrics(cfg *Config) *metrics {
+func newMetrics() *metrics {
 	m := &metrics{
 		registry: prometheus.NewRegistry(),
 		requests: prometheus.NewHistogramVec(requestSeconds, requestLabels),
@@ -80,17 +68,7 @@ func newMetrics(cfg *Config) *metrics {
 		collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 		m.requests,
-		prometheus.NewGaugeFunc(requestsInFlight, func() float64 { return float64(m.inFlight.Load()) }),
-		prometheus.NewCounterFunc(refusedConnections, func() float64 { return float64(m.refused.Load()) }),
-		prometheus.NewCounterFunc(quotaRejections, func() float64 { return float64(m.overQuota.Load()) }),
 	)
-	for _, o := range cfg.Metrics {
-		if o.Counter {
-			m.registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: o.Name, Help: o.Help}, o.Value))
-		} else {
-			m.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: o.Name, Help: o.Help}, o.Value))
-		}
-	}
 	return m
 }
 

@@ -189,11 +189,10 @@ func TestMetrics_IncludeRequestsNodeAndExtras(t *testing.T) {
 	n := newFakeNode()
 	n.replica = command.ReplicaStatus{Mode: "learner", Status: "level", Staleness: 1500, SecondsSinceLastSuccess: -1, LastCatchUp: command.CatchUp{Kind: command.CopyDelta, Bytes: 9},
 		Diverged: 12, Damaged: make([]command.Corruption, 3)}
-	s := newTestServer(t, n, func(c *Config) {
-		c.Metrics = []Metric{
-			{Name: "holdfast_store_keys", Help: "Keys.", Value: func() float64 { return 12 }},
-			{Name: "holdfast_store_flushes_total", Help: "Flushes.", Counter: true, Value: func() float64 { return 3 }},
-		}
+	s := newTestServer(t, n)
+	AddMetrics(s, func() uint64 { return 3 }, []MetricOf[uint64]{
+		Gauge("store_keys", "Keys.", func(uint64) float64 { return 12 }),
+		Counter("store_flushes_total", "Flushes.", func(n uint64) uint64 { return n }),
 	})
 	ask(t, s, "PUT", "/v1/kv/a/b", "v")
 	ask(t, s, "GET", "/v1/kv/none", nil)

@@ -35,7 +35,7 @@ func TestTraffic_TimesOnlyKeyRequestsThatDoNotWait(t *testing.T) {
 	}
 	sample := got.Samples[0]
 	sample.P50, sample.P99 = 0, 0
-	if want := (trafficSample{Time: 100, Seconds: 10, Requests: 9, Errors: 1, Timed: 3}); sample != want {
+	if want := (trafficSample{Time: 100, Seconds: 10, Requests: 9, Errors: 2, Timed: 3}); sample != want {
 		t.Errorf("got %+v, want %+v", sample, want)
 	}
 }

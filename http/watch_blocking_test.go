@@ -360,7 +360,7 @@ func TestBlockingQuery_OutlastsServerTimeouts(t *testing.T) {
 		in := bufio.NewReader(c)
 		for _, query := range []string{"index=100&wait=10m", "index=100"} {
 			began := time.Now()
-			_, _ = io.WriteString(c, "GET /v1/kv/a/?recurse&"+query+" HTTP/1.1\r\nHost: h\r\n\r\n")
+			_, _ = io.WriteString(c, "GET /v1/kv/a/?recurse&"+query+" HTTP/1.1\r\nHost: localhost\r\n\r\n")
 			if !strings.Contains(query, "wait") {
 				time.AfterFunc(time.Minute, func() { n.apply(&command.Put{Key: "a/0"}) })
 			}

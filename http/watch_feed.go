@@ -68,7 +68,7 @@ var (
 // getFeed streams the changes under prefix until the client disconnects, the server stops, the next
 // change has been compacted, or an edge no longer holds the keys.
 func (s *Server) getFeed(x *Exchange, prefix string) error {
-	f := &feedRequest{Cursor: feed.Cursor{FullPrefix: x.Root() + prefix}, x: x, prefix: prefix}
+	f := &feedRequest{FullPrefix: x.Root() + prefix, x: x, prefix: prefix}
 	opts, err := x.prefixReadOptions(prefix)
 	var placed bool
 	if err == nil {

@@ -749,7 +749,7 @@ func TestFeed_DisconnectsClientThatDoesNotRead(t *testing.T) {
 		// open returns the lines of a new stream, of which it has read the first heartbeat.
 		open := func() (net.Conn, *bufio.Scanner) {
 			c := l.dial()
-			_, _ = io.WriteString(c, "GET /v1/changes/?stream HTTP/1.1\r\nHost: h\r\n\r\n")
+			_, _ = io.WriteString(c, "GET /v1/changes/?stream HTTP/1.1\r\nHost: localhost\r\n\r\n")
 			lines := bufio.NewScanner(c)
 			for lines.Scan() && !strings.HasPrefix(lines.Text(), "id:") {
 			}

@@ -23,7 +23,7 @@ func roundTrip(t *testing.T, c net.Conn, in *bufio.Reader, request string, heade
 }
 
 func send(c net.Conn, request string, headers ...string) {
-	_, _ = io.WriteString(c, request+" HTTP/1.1\r\nHost: h\r\n"+strings.Join(append(headers, "\r\n"), "\r\n"))
+	_, _ = io.WriteString(c, request+" HTTP/1.1\r\nHost: localhost\r\n"+strings.Join(append(headers, "\r\n"), "\r\n"))
 }
 
 func readResponse(t *testing.T, in *bufio.Reader, request string) (*nethttp.Response, string) {
@@ -160,7 +160,7 @@ func TestLongPoll_KeepsPipelinedResponsesInOrder(t *testing.T) {
 			n.apply(&command.Put{Key: "a", Value: []byte("old")})
 			n.apply(&command.Put{Key: "b", Value: []byte("second")})
 			inVirtualTime(t, n, func(t *testing.T, c net.Conn) {
-				first, second := "GET /v1/kv/a?raw&index=1 HTTP/1.1\r\nHost: h\r\nX-Padding: "+strings.Repeat("x", padding), "GET /v1/kv/b?raw"
+				first, second := "GET /v1/kv/a?raw&index=1 HTTP/1.1\r\nHost: localhost\r\nX-Padding: "+strings.Repeat("x", padding), "GET /v1/kv/b?raw"
 				sleeps(t, func() {
 					_, _ = io.WriteString(c, first+"\r\n\r\n")
 					if together {

@@ -1,9 +1,11 @@
 package http
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	nethttp "net/http"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -34,6 +36,9 @@ func (x *Exchange) ProposeAndReply(c command.Command, session string) error {
 	}
 	if put, ok := forOwner.(*command.Put); ok {
 		x.afterConsulLock(put, res)
+	}
+	if !res.OK {
+		x.unconfirmed = nil // nothing was written
 	}
 	x.out = strconv.AppendBool(x.out[:0], res.OK)
 	return x.replyJSON(x.statusOf(res.OK))
@@ -116,7 +121,7 @@ func (x *Exchange) ParseWaits() (w Waits, err error) {
 	return w, err
 }
 
-// Await waits until the sites and journals have a revision. The write is already committed, so a timeout is not an error.
+// Await waits until the sites and journals have a revision. The caller must report a timeout; see command.Awaited.Err.
 func (x *Exchange) Await(w Waits, revision uint64) (a command.Awaited) {
 	if !w.Wanted() {
 		return a
@@ -136,15 +141,24 @@ func (x *Exchange) Await(w Waits, revision uint64) (a command.Awaited) {
 			p.noteMissing(&a, revision)
 		} else {
 			a.EmptySites = x.emptySites(w.sites.sites, p)
+			a.Undelivered = w.sites.excluded.coversAll(p)
 			a.ExcludedKeys, a.UncheckedSites = w.sites.excluded.keyList(p), w.sites.excluded.unchecked(p)
 		}
 	}
 	return a
 }
 
-// AwaitInHeaders is Await for a response that has not begun, and reports the outcome in its headers.
+// AwaitInHeaders is Await for a response that has not begun, and reports the outcome in its headers. After a timeout,
+// the handler continues, and its response of success becomes an error.
 func (x *Exchange) AwaitInHeaders(w Waits, revision uint64) {
+	if !w.Wanted() {
+		return
+	}
 	a := x.Await(w, revision)
+	x.unconfirmed = a.Err(revision)
+	if a.Undelivered {
+		x.SetHeader("X-Holdfast-Await", "undelivered")
+	}
 	if a.ExcludedKeys != "" {
 		x.SetHeader("X-Holdfast-Excluded-Keys", a.ExcludedKeys)
 	}
@@ -170,6 +184,19 @@ func (x *Exchange) AwaitInHeaders(w Waits, revision uint64) {
 			}
 		}
 	}
+}
+
+// maxUnconfirmedResult is the size of the largest result that an error includes.
+const maxUnconfirmedResult = 32 << 10
+
+// unconfirmedResult returns the error for a write whose wait has timed out. It includes the buffered
+// response, because that may hold the only copy of a token's secret or a session's ID.
+func (x *Exchange) unconfirmedResult() error {
+	p, _ := explain(x.unconfirmed)
+	if x.buffered() <= maxUnconfirmedResult && json.Valid(x.out) {
+		p.result = slices.Clone(x.out)
+	}
+	return p
 }
 
 // Acquire takes n units of a resource that a write needs. It returns the error busy if they do not

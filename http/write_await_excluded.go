@@ -104,6 +104,19 @@ func (e *excludedSites) keyList(p siteProgress) string {
 	return strings.Join(e.keys, ",")
 }
 
+// coversAll reports whether none of the sites of a wait that ended with progress p holds any of the keys.
+func (e *excludedSites) coversAll(p siteProgress) bool {
+	if e == nil || !e.hasKeys {
+		return false
+	}
+	for site := range p.bySite {
+		if _, excluded := e.subsets[site]; !excluded {
+			return false
+		}
+	}
+	return true
+}
+
 // unchecked returns the value of command.Awaited.UncheckedSites after a wait that ended with progress p.
 func (e *excludedSites) unchecked(p siteProgress) string {
 	if e == nil || !e.hasKeys || e.known == nil {

@@ -46,10 +46,8 @@ func (x *Exchange) idempotent(c command.Command) (command.Command, error) {
 // name. A token that uses {site} at several sites has a namespace at each for its sessions, and for
 // all requests if its root differs between the sites. Other writes may be retried at another site.
 //
-// Older versions derive the name only from the key and the token's root prefix. To recognize a
-// retry throughout an upgrade, this old name is used until all members are upgraded, and afterwards
-// if a result is still stored under it. A node that cannot read its state returns an error, because a
-// retry under the wrong name would be applied again.
+// A result that an earlier version stored under the key and root prefix alone keeps that name. A node that
+// cannot read its state returns an error, because a retry under the wrong name would be applied again.
 func (x *Exchange) storedIdempotencyKey(key string, c command.Command) (string, error) {
 	scoped := func(scope string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(scope+"\x00"+key))) }
 	_, isSession := c.(*command.SessionCreate)
@@ -72,10 +70,6 @@ func (x *Exchange) storedIdempotencyKey(key string, c command.Command) (string, 
 	keepsOldName := true
 	_, err := x.s.unguarded.Read(x.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (err error) {
 		if !x.s.scopesByToken.Load() {
-			members, err := v.Members()
-			if len(members) == 0 || !command.AllSupport(members, command.LevelSites) {
-				return err
-			}
 			if first, err := acl.Bootstrapped(v); first == 0 {
 				return err
 			}

@@ -14,17 +14,19 @@ import (
 func (x *Exchange) ChangeSettings(store guard.Store, attempts int, change func(v command.View) (*command.SettingsChange, error)) (uint64, error) {
 	for range attempts {
 		var c *command.SettingsChange
-		_, err := store.Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) (err error) {
-			if err = CheckSupport(v, command.LevelTokens, "ACL tokens"); err == nil {
-				c, err = change(v)
-			}
+		info, err := store.Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) (err error) {
+			c, err = change(v)
 			return err
 		})
 		if err != nil {
 			return 0, err
 		}
-		if c == nil {
-			return 0, nil
+		if c == nil { // An earlier request may have made the change, and timed out in its wait.
+			w, err := x.ParseWaits()
+			if err == nil {
+				x.AwaitInHeaders(w, info.Revision)
+			}
+			return 0, err
 		}
 		x.Store = store
 		if res, err := x.Propose(c); err != nil || res.OK {
@@ -86,17 +88,6 @@ func (x *Exchange) DecodeSetting(what string, decode func([]byte, any) error, in
 		return BadRequest(what + " decoding failed: " + err.Error())
 	}
 	return nil
-}
-
-// CheckSupport returns an error if any member is below the protocol version that a feature needs.
-func CheckSupport(v command.View, level uint32, feature string) error {
-	members, err := v.Members()
-	for i := range members {
-		if m := &members[i]; m.Level < level {
-			return command.ErrCommandLevel.With("%s runs version %s, which does not support %s", m.Name, m.Version, feature)
-		}
-	}
-	return err
 }
 
 // CodeChanged is the error code of a conflict with the current state.

@@ -180,7 +180,9 @@ func TestIdempotencyKey_MapsRejectionsToStatus(t *testing.T) {
 		for target, body := range map[string]string{
 			"/v1/kv/a": "v", "/v1/txn": `[{"KV":{"Verb":"delete","Key":"a"}}]`, "/v1/session/create": "{}",
 		} {
-			want(t, ask(t, s, "PUT", target, body, "Idempotency-Key", "k"), status, err.Message)
+			if err != command.ErrCompacted || target == "/v1/txn" { // only a transaction's result is rebuilt from history
+				want(t, ask(t, s, "PUT", target, body, "Idempotency-Key", "k"), status, err.Message)
+			}
 		}
 	}
 }
@@ -225,7 +227,11 @@ func TestAwait_WaitsForNamedSites(t *testing.T) {
 				}
 				began := time.Now()
 				w := ask(t, newTestServer(t, n), "PUT", "/v1/kv/a?await="+row.await, "v")
-				want(t, w, 200, "true")
+				if row.outcome == "" {
+					want(t, w, 200, "true")
+				} else {
+					want(t, w, 504, "the write is committed at revision 1, but not confirmed by east; its result is true")
+				}
 				wantHeaders(t, w, "X-Consul-Index", "1", "X-Holdfast-Await", row.outcome)
 				if took := time.Since(began); took < row.took || took > row.took+sitePollInterval {
 					t.Errorf("answered after %v", took)
@@ -241,15 +247,18 @@ func TestAwait_WorksForEveryKindOfWrite(t *testing.T) {
 		{"DELETE", "/v1/kv/a?", "", "true"},
 		{"PUT", "/v1/txn?", `[{"KV":{"Verb":"set","Key":"a"}}]`, `{"Results":[],"Errors":null}`},
 		{"PUT", "/v1/session/destroy/s1?", "", "true"},
-		{"PUT", "/v1/session/create?", "", ""},
+		{"PUT", "/v1/session/create?", "", `{"ID":"`},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			n := newFakeNode()
 			n.setSites(sitesAt(7, 7, 6))
 			n.propose = alwaysResult(command.Result{OK: row.reply != "false", Revision: 7, Txn: &command.TxnResult{}})
-			w := ask(t, newTestServer(t, n), row.method, row.target+"await=all&wait=1s", row.body)
-			if w.Code != 200 || (row.reply != "" && w.Body.String() != row.reply) {
-				t.Errorf("%s: %d %q", row.target, w.Code, w.Body)
+			w := ask(t, newTestServer(t, n), row.method, row.target+"await=all&wait=1s", row.body, "Accept", "application/json")
+			if row.reply == "false" { // nothing was written
+				want(t, w, 200, "false")
+			} else {
+				wantCode(t, row.target, w, 504, `{"error":"await_timeout","message":"the write is committed at revision 7,`)
+				wantCode(t, row.target, w, 504, `"result":`+row.reply)
 			}
 			wantHeaders(t, w, "X-Consul-Index", "7", "X-Holdfast-Await", "timeout")
 		})
@@ -322,7 +331,7 @@ func TestAwait_EndsWhenServerStops(t *testing.T) {
 	s := newTestServer(t, n)
 	s.stop()
 	w := ask(t, s, "PUT", "/v1/kv/a?await=all&wait=10m", "v")
-	want(t, w, 200, "true")
+	wantCode(t, "the write", w, 504, "is committed")
 	wantHeaders(t, w, "X-Holdfast-Await", "timeout")
 	want(t, ask(t, s, "GET", "/v1/sites/east/applied?index=5&wait=10m", nil), 500, "node is stopping")
 }

@@ -62,7 +62,7 @@ func (x *Exchange) validateUpload(prefix string, records []uploaded) error {
 	if _, err := x.s.validator.Values(x, prefix, values); !errors.Is(err, command.ErrNotOnEdge) {
 		return err
 	}
-	return nil // the member is too old to have schemas, or rejects the write itself
+	return nil // the member rejects the write itself
 }
 
 // ValidateCopy validates the rest of a copy that needs several steps.

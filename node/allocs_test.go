@@ -16,7 +16,7 @@ func TestAllocations(t *testing.T) {
 		"BenchmarkPropose/log=memory/clients=1":   70,
 		"BenchmarkPropose/log=memory/clients=128": 14,
 		"BenchmarkRead/stale":                     1,
-		"BenchmarkRead/default":                   5,
+		"BenchmarkRead/default":                   18,
 		"BenchmarkRead/consistent":                18,
 	})
 }

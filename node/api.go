@@ -68,7 +68,7 @@ func (n *Node) Reclaim(ctx context.Context) error { return n.stack.Promotion.Rec
 // ReportWitness tells the leader of a revision that the cluster may have lost. If it has, the leader
 // advances the revisions before ReportWitness returns.
 func (n *Node) ReportWitness(ctx context.Context, w command.Witness) error {
-	return n.stack.Rollbacks.ReportWitness(ctx, w)
+	return n.stack.LostWrites.ReportWitness(ctx, w)
 }
 
 // Counts holds counters of a node's activity since it started.
@@ -138,7 +138,7 @@ func (n *Node) DroppedNodes() []string {
 }
 
 // FencedNodes returns the value of command.ReplicaStatus.FencedNodes, if this node leads.
-func (n *Node) FencedNodes() (names []string) { return n.stack.Rollbacks.FencedNodes() }
+func (n *Node) FencedNodes() (names []string) { return n.stack.LostWrites.FencedNodes() }
 
 // ReportHealth keeps the leader informed of the result of own, until ctx is done.
 func (n *Node) ReportHealth(ctx context.Context, own func() command.NodeHealth) {

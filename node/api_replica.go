@@ -11,15 +11,6 @@ import (
 
 // This file has the methods for the node's replica, its log, the journals and restores. The components document them in full.
 
-// Pause stops replication to this node, including any state transfer in progress.
-func (n *Node) Pause(ctx context.Context) error { return n.stack.Pauser.Pause(ctx) }
-
-// Paused reports whether replication to this node is paused.
-func (n *Node) Paused() bool { return n.stack.Pauser.Paused() }
-
-// Resume undoes [Node.Pause] and contacts the voters, so that the leader continues replication immediately.
-func (n *Node) Resume(ctx context.Context) error { return n.stack.Pauser.Resume(ctx) }
-
 // HeardForks returns the promotions that peers have reported to this learner since it started.
 func (n *Node) HeardForks() []epochs.Fork { return n.stack.Fence.HeardForks() }
 

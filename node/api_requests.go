@@ -7,7 +7,6 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/nodestatus"
-	"github.com/holdfast-db/holdfast/internal/provenance"
 )
 
 // This file has the methods for reads, writes, sessions and their authorization. The components document them in full.
@@ -27,8 +26,8 @@ func (n *Node) Propose(ctx context.Context, c command.Command) (command.Result, 
 func (n *Node) Await(ctx context.Context, p ReadIndex) error { return n.stack.Reads.Await(ctx, p) }
 
 // ReadIndex asks the leader for the index that a read must wait for with [Node.Await].
-func (n *Node) ReadIndex(ctx context.Context, lease bool) (ReadIndex, error) {
-	return n.stack.Reads.ReadIndex(ctx, lease)
+func (n *Node) ReadIndex(ctx context.Context) (ReadIndex, error) {
+	return n.stack.Reads.ReadIndex(ctx)
 }
 
 // Export calls fn for every record under prefix, as of the given revision.
@@ -42,28 +41,6 @@ func (n *Node) View() (command.View, error) { return n.stack.Guard.View() }
 // WriteSnapshot writes a snapshot file of this node's state.
 func (n *Node) WriteSnapshot(ctx context.Context, begin func(revision uint64) io.Writer) error {
 	return n.stack.Guard.WriteSnapshot(ctx, begin)
-}
-
-// AuthorizeRollout authorizes a change of a rollout that a peer has forwarded, and returns its verified author.
-func (n *Node) AuthorizeRollout(ctx context.Context, from command.Hello, by command.Author, access command.Command, operator bool) (command.Author, error) {
-	return n.stack.Authorizer.AuthorizeRollout(ctx, from, by, access, operator)
-}
-
-// IdentifyReporter returns the node and the site for which the reports from a member count.
-func (n *Node) IdentifyReporter(member command.Hello, edge provenance.EdgeOrigin) (node string, site string, _ error) {
-	return n.stack.Authorizer.IdentifyReporter(member, edge)
-}
-
-// LeaderRules returns the sites' rules, or command.ErrNotLeader unless this node is the leader and has applied its term's first entry.
-func (n *Node) LeaderRules() (*SiteRules, error) { return n.stack.Authorizer.LeaderRules() }
-
-// MayRunJobs reports whether the leader would let this node run a job.
-func (n *Node) MayRunJobs(writes bool) bool { return n.stack.Authorizer.MayRunJobs(writes) }
-
-// VerifySite returns the site for which a call speaks: the claimed one if the caller may feed it, or the caller's own if
-// it claims none.
-func (n *Node) VerifySite(from command.Hello, claimed string) (string, error) {
-	return n.stack.Authorizer.VerifySite(from, claimed)
 }
 
 // NoteWaiter registers a client that is waiting for the lock on key.
@@ -86,16 +63,3 @@ func (n *Node) Waiters(ctx context.Context) nodestatus.Waiters {
 func (n *Node) Claim(ctx context.Context, task string, report []byte) (held bool, err error) {
 	return n.stack.Tasks.Claim(ctx, task, report)
 }
-
-// CannotApply reports whether a failed, stalled or full disk, corruption or a pause may keep this node from applying
-// entries.
-func (n *Node) CannotApply() bool { return n.stack.Tokens.CannotApply() }
-
-// CheckTokens passes a request to Config.CheckTokens on the leader, and returns its response.
-func (n *Node) CheckTokens(ctx context.Context, req []byte, search bool) ([]byte, error) {
-	return n.stack.Tokens.CheckTokens(ctx, req, search)
-}
-
-// Trails reports whether this node has been behind the leader, or unable to tell, for a few seconds. responds reports
-// whether the leader has responded to the last freshness probe.
-func (n *Node) Trails() (trails bool, responds bool) { return n.stack.Tokens.Trails() }

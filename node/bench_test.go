@@ -29,7 +29,7 @@ func (l yieldingLog) StoreLogs(entries []*raft.Log) error {
 func loneLeader(b *testing.B, logInMemory bool) *member {
 	c := &cluster{t: b, members: map[string]*member{}}
 	m := c.prepare("n1", "home", command.RoleVoter, nil)
-	m.cfg.BootstrapExpect = 1
+	m.cfg.BootstrapExpect, m.cfg.StartAnyway = 1, true
 	if logInMemory {
 		m.wrapLog = func(raft.LogStore) raft.LogStore { return yieldingLog{raft.NewInmemStore()} }
 	}

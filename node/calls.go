@@ -102,7 +102,7 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 	case peerproto.MethodTerm:
 		return n.stack.Reads.AnswerTerm(), nil
 	case peerproto.MethodReadIndex, peerproto.MethodLeaseIndex:
-		return n.stack.Reads.AnswerIndex(ctx, from.ID, method == peerproto.MethodLeaseIndex)
+		return n.stack.Reads.AnswerIndex(ctx, from.ID)
 	case peerproto.MethodProbe:
 		return core.Serve(req, func(r core.Report) ([]byte, error) { return n.stack.Prober.AnswerProbe(ctx, from.ID, r) })
 	case peerproto.MethodCompactProbe:
@@ -196,7 +196,7 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		return core.AnswerWith(ctx, req, n.stack.Journals.RequirementsAt)
 	case peerproto.MethodWitness:
 		return core.AnswerWith(ctx, req, func(ctx context.Context, w command.Witness) (struct{}, error) {
-			return struct{}{}, n.stack.Rollbacks.ReportWitness(ctx, n.stack.Rollbacks.LimitTrust(from, w))
+			return struct{}{}, n.stack.LostWrites.ReportWitness(ctx, n.stack.LostWrites.LimitTrust(from, w))
 		})
 	case peerproto.MethodJournals:
 		return core.AnswerWith(ctx, req, n.stack.Journals.ListJournals)

@@ -4,13 +4,13 @@
 //
 // # Layers
 //
-// [Node] only builds, starts and stops components, and routes calls to them: the files api*.go declare the methods for its
-// owner, and calls.go has the requests of other nodes. The components are in a stack of packages under internal,
+// [Node] only builds, starts and stops components, and routes calls to them: the files api*.go and the components that it embeds have
+// the methods for its owner, and calls.go has the requests of other nodes. The components are in a stack of packages under internal,
 // each of which imports only those below it:
 //
 //	status      freshness probes, and reports for operators
 //	service     the leader's own work: terms, sessions, expiry, compaction and restores
-//	rollback    detection of lost writes
+//	lostwrites  detection of lost writes
 //	membership  joining, autopilot, lockouts and site promotion
 //	failover    detection of a failed leader, stalled replication and faulty links
 //	request     reads and writes

@@ -38,10 +38,10 @@ func atEveryFeederWith(t *testing.T, setUp func() (edit func(*node.Config), test
 				edit, test := setUp()
 				c := newCluster(t, edit)
 				feeder := choose(c)
+				c.addEdges("plant", "free") // a site without a policy is admitted only before others are limited
 				c.setPolicy(command.SitePolicy{Site: "shop-*", Prefixes: []string{"config/", "{site}/"}, WritePrefixes: []string{"{site}/", "inbox/"}})
 				c.addEdges("shop-1", "a", "b")
 				c.addEdges("shop-2", "c")
-				c.addEdges("plant", "free")
 				test(t, c, feeder.n.Load())
 			})
 		})
@@ -60,7 +60,7 @@ func TestPropose_LimitsAnEdgeToItsSite(t *testing.T) {
 		setting := func(name string) command.Command {
 			return &command.SettingsChange{Changes: []command.SettingChange{{Name: name, Value: []byte("{}")}}}
 		}
-		transfer := &command.RemoteCopy{Writes: []command.CopiedWrite{{KV: command.KV{Key: "shop-1/k"}}}}
+		transfer := &command.RemoteCopy{Writes: []command.CopiedWrite{{Key: "shop-1/k"}}}
 		for what, test := range map[string]struct {
 			command.Command
 			want error

@@ -120,41 +120,6 @@ func TestRegisterEdge_RejectsConflictsAndMalformedRecords(t *testing.T) {
 	})
 }
 
-// oldPeers makes all other nodes seem not to know the methods that concern edges.
-type oldPeers struct{ node.Transport }
-
-func (o oldPeers) Call(ctx context.Context, to string, method uint8, req []byte) ([]byte, error) {
-	if method == peerproto.MethodRegisterEdge || method == peerproto.MethodForEdge {
-		method = 255
-	}
-	return o.Transport.Call(ctx, to, method, req)
-}
-
-func TestRegisterEdge_NamesTheMemberToUpgrade(t *testing.T) {
-	simulated(t, func(t *testing.T) {
-		c := newCluster(t, nil)
-		m := c.prepare("e1", "east", command.RoleLearner, nil)
-		m.wrapTransport = func(tr node.Transport) node.Transport { return oldPeers{tr} }
-		m.start()
-		m.waitJoined()
-		wantUpgrade := func(name string, err error) {
-			t.Helper()
-			if !errors.Is(err, command.ErrCommandLevel) || !strings.Contains(err.Error(), name+" runs") {
-				t.Errorf("%v, want advice to upgrade %s", err, name)
-			}
-		}
-		wantUpgrade(c.leader().name, m.register(edgeRecord("till", "shop")))
-		_, err := m.n.Load().Propose(asEdge(t, "till", "shop"), &command.Put{Key: "a"})
-		wantUpgrade(c.leader().name, err)
-
-		m.stop()
-		m.cfg.Self.Level = command.LevelEdges - 1
-		m.start()
-		eventually(t, "the member is downgraded", func() bool { return c.leader().state.Level() < command.LevelEdges })
-		wantUpgrade("e1", c.leader().register(edgeRecord("till", "shop")))
-	})
-}
-
 func TestRegisterEdge_CommitsConcurrentRegistrationsTogether(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
@@ -211,8 +176,8 @@ func TestJoin_RejectsNameOfEdgeAndSiteWithSubset(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		c.addEdges("east", "till")
-		c.setPolicy(command.SitePolicy{Site: "shop-*", Prefixes: []string{"config/"}})
 		c.addEdges("kiosk", "k1")
+		c.setPolicy(command.SitePolicy{Site: "shop-*", Prefixes: []string{"config/"}})
 		c.setPolicy(command.SitePolicy{Site: "*", NoKeys: true})
 		c.setPolicy(command.SitePolicy{Site: "closed", NoKeys: true})
 		c.setPolicy(command.SitePolicy{Site: "west", ReadOnly: true})

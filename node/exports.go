@@ -9,10 +9,10 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/lostwrites"
 	"github.com/holdfast-db/holdfast/node/internal/membership"
 	"github.com/holdfast-db/holdfast/node/internal/replica"
 	"github.com/holdfast-db/holdfast/node/internal/request"
-	"github.com/holdfast-db/holdfast/node/internal/rollback"
 	"github.com/holdfast-db/holdfast/node/internal/service"
 	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
@@ -136,7 +136,7 @@ func LastCommon(ctx context.Context, t Caller, addr string, fork epochs.Fork, ow
 
 // WitnessAt returns a function like node.Node.ReportWitness that calls the member at addr.
 func WitnessAt(t Caller, addr string) func(context.Context, command.Witness) error {
-	return rollback.WitnessAt(t, addr)
+	return lostwrites.WitnessAt(t, addr)
 }
 
 type (

@@ -370,17 +370,12 @@ func (c *skewedClock) Wall() time.Time {
 	return c.bubbleClock.Wall().Add(time.Duration(c.wall.Load()))
 }
 
-// A leader that resumes after a suspension still believes that it leads. Its lease must have
-// expired, by a clock that kept running.
-func TestReadLease_ExpiresWhileHostIsSuspended(t *testing.T) {
+// A leader that has just been cut off still believes that it leads, although another may already take writes.
+func TestDefaultRead_FailsAtALeaderThatWasJustCutOff(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		clocks := map[string]*skewedClock{}
 		c := newCluster(t, func(cfg *node.Config) {
-			clock := &skewedClock{bubbleClock: bubbleClock{time.Now()}}
-			clocks[cfg.Self.Name] = clock
 			// The long heartbeat keeps the timers of hashicorp/raft from firing during the test.
-			cfg.Clock, cfg.Lease, cfg.Heartbeat, cfg.Wait = clock, time.Hour, 5*time.Second, time.Second
-			cfg.RoundTimeout = 300 * time.Millisecond
+			cfg.Heartbeat, cfg.Wait, cfg.RoundTimeout = 5*time.Second, time.Second, 300*time.Millisecond
 		})
 		leader := c.leader()
 		leader.mustPut("a", "1")
@@ -389,12 +384,8 @@ func TestReadLease_ExpiresWhileHostIsSuspended(t *testing.T) {
 			t.Fatal(err)
 		}
 		leader.cutFrom(c.followers()...)
-		if v, err := leader.read("a", read); err != nil || v != "1" {
-			t.Errorf("within the lease: %q, %v", v, err)
-		}
-		clocks[leader.name].steady.Store(int64(2 * time.Hour))
 		if v, err := leader.read("a", read); err == nil {
-			t.Errorf("a leader that slept for two hours, and reaches nobody, answered %q", v)
+			t.Errorf("a leader that reaches no voter responded with %q", v)
 		}
 		leader.heal()
 	})
@@ -452,7 +443,7 @@ func TestNew_ReconcilesStateAndLog(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		rollBack := func(name string) {
+		revert := func(name string) {
 			t.Helper()
 			b, err := os.ReadFile(filepath.Join(old, name))
 			if err == nil {
@@ -465,7 +456,7 @@ func TestNew_ReconcilesStateAndLog(t *testing.T) {
 		c.leader().mustPut("first", "1")
 		c.awaitInSync()
 		f.stop()
-		rollBackState := f.keepState()
+		revertState := f.keepState()
 		keep("log.db")
 		f.start()
 		for i := range 600 {
@@ -477,7 +468,7 @@ func TestNew_ReconcilesStateAndLog(t *testing.T) {
 		}
 
 		f.stop()
-		rollBackState()
+		revertState()
 		f.start()
 		c.awaitInSync()
 		if got := f.replica.ReplicaStatus().LastCatchUp.Kind; got != command.CopyDelta {
@@ -485,7 +476,7 @@ func TestNew_ReconcilesStateAndLog(t *testing.T) {
 		}
 
 		f.stop()
-		rollBack("log.db")
+		revert("log.db")
 		f.start()
 		c.leader().mustPut("last", "1")
 		c.awaitInSync()

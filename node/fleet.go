@@ -44,9 +44,6 @@ func ReadStoredEdges(v command.View) ([]StoredEdge, error) { return core.ReadSto
 // IsNodeID reports whether id consists of a valid name, a hyphen and a random part.
 func IsNodeID(id string) bool { return core.IsNodeID(id) }
 
-// ErrIgnoresEdges returns the error for a member that is too old to support edges.
-func ErrIgnoresEdges(m command.Member) error { return core.ErrIgnoresEdges(m) }
-
 // Serve decodes a JSON request and passes it to fn.
 func Serve[T any](req []byte, fn func(T) ([]byte, error)) ([]byte, error) { return core.Serve(req, fn) }
 

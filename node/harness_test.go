@@ -145,7 +145,7 @@ func newClusterOf(t testing.TB, edit func(*node.Config), ready func(*member)) *c
 
 // keepState saves the state file of a stopped member, with its checksums. Calling the returned
 // function restores them, as if the member had not flushed its state since.
-func (m *member) keepState() (rollBack func()) {
+func (m *member) keepState() (revert func()) {
 	m.t.Helper()
 	files := map[string][]byte{}
 	for _, name := range []string{"state.db", "state.db.sums"} {
@@ -179,7 +179,7 @@ func (c *cluster) prepare(name, site string, role command.Role, edit func(*node.
 	m.began = time.Now()
 	m.id = datadir.NewIdentity(name, site)
 	m.cfg = node.Config{
-		Self: command.Member{ID: m.id.ID, Name: name, Site: site, Role: role, RaftAddr: m.addr, HTTPAddr: "-", Version: "test", Level: command.Level},
+		Self: command.Member{ID: m.id.ID, Name: name, Site: site, Role: role, RaftAddr: m.addr, HTTPAddr: "-", Version: "test", Level: command.Protocol},
 		Home: site == "home", Datacenter: "dc1",
 	}
 	c.members[name] = m
@@ -258,6 +258,8 @@ func (p peerSide) Resolve(id string) (string, bool) {
 	}
 	return "", false
 }
+
+func (peerSide) CheckProtocol(command.Hello) error { return nil }
 
 func (p peerSide) Check(peer command.Hello) error {
 	if n := p.m.n.Load(); n != nil {
@@ -539,7 +541,7 @@ func (c *cluster) others(m *member) []*member {
 // awaitInSync waits until all running members have the same revision and lineage.
 func (c *cluster) awaitInSync() {
 	c.t.Helper()
-	eventually(c.t, "all members level", func() bool {
+	eventually(c.t, "all members caught up", func() bool {
 		var first *nodestatus.NodeStatus
 		for _, m := range c.members {
 			if !m.running {
@@ -587,7 +589,7 @@ func TestConsistentRead_FailsIfLeaderReachesOnlyALearner(t *testing.T) {
 		learner := c.add("e1", "east", command.RoleLearner)
 		leader := c.leader()
 		leader.mustPut("a", "1")
-		eventually(t, "the learner is level", func() bool { v, _ := learner.read("a", command.ReadOptions{Mode: command.ReadStale}); return v == "1" })
+		eventually(t, "the learner is caught up", func() bool { v, _ := learner.read("a", command.ReadOptions{Mode: command.ReadStale}); return v == "1" })
 		leader.cutFrom(c.followers()...)
 		if err := leader.n.Load().Raft().VerifyLeader().Error(); err != nil {
 			t.Logf("the library's check has learnt to leave non-voters out: %v", err)
@@ -761,11 +763,11 @@ func TestJoin_UpdatesChangedAddress(t *testing.T) {
 	})
 }
 
-func TestJoin_RejectsLowerCommandLevel(t *testing.T) {
+func TestJoin_RejectsLowerProtocol(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		m := c.prepare("e1", "east", command.RoleLearner, nil)
-		m.cfg.Self.Level = command.Level - 1
+		m.cfg.Self.Level = command.Protocol - 1
 		m.start()
 		select {
 		case err := <-m.n.Load().Fatal():
@@ -781,35 +783,32 @@ func TestJoin_RejectsLowerCommandLevel(t *testing.T) {
 }
 
 // Members at an older protocol version cannot decode a write that has an author.
-func TestPropose_RecordsAuthorOnceAllMembersSupportIt(t *testing.T) {
-	for level, want := range map[uint32]string{command.LevelTokens - 1: "", command.LevelTokens: "ticket 42"} {
-		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {
-			simulated(t, func(t *testing.T) {
-				c := newCluster(t, func(cfg *node.Config) { cfg.Self.Level = level })
-				ctx := provenance.WithAuthor(t.Context(), &command.Author{Reason: "ticket 42"})
-				for _, m := range c.members {
-					if _, err := m.n.Load().Propose(ctx, &command.Put{Key: m.name}); err != nil {
-						t.Fatal(err)
+func TestPropose_RecordsAuthorAtEveryMember(t *testing.T) {
+	const want = "ticket 42"
+	simulated(t, func(t *testing.T) {
+		c := newCluster(t, nil)
+		ctx := provenance.WithAuthor(t.Context(), &command.Author{Reason: want})
+		for _, m := range c.members {
+			if _, err := m.n.Load().Propose(ctx, &command.Put{Key: m.name}); err != nil {
+				t.Fatal(err)
+			}
+			_, err := m.replica.Read(t.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
+				return v.KeyHistory(m.name, func(ch command.Change) bool {
+					got := ""
+					if a := command.DecodeAuthor(ch.Author); a != nil {
+						got = a.Reason
 					}
-					_, err := m.replica.Read(t.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
-						return v.KeyHistory(m.name, func(ch command.Change) bool {
-							got := ""
-							if a := command.DecodeAuthor(ch.Author); a != nil {
-								got = a.Reason
-							}
-							if got != want {
-								t.Errorf("level %d: a write at %s was made by %q, not %q", level, m.name, got, want)
-							}
-							return true
-						})
-					})
-					if err != nil {
-						t.Fatal(err)
+					if got != want {
+						t.Errorf("a write at %s was made by %q, not %q", m.name, got, want)
 					}
-				}
+					return true
+				})
 			})
-		})
-	}
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+	})
 }
 
 func TestPropose_LeaderAuthorizesForwardedWrites(t *testing.T) {
@@ -1262,20 +1261,20 @@ func (c *cluster) forgetTheLog(size int) {
 
 // A voter learns that it is rejected when it requests votes. A learner that no node contacts any
 // more must also contact the voters to find out.
-func TestCheck_RejectsRolledBackDisk(t *testing.T) {
+func TestCheck_RejectsRevertedDisk(t *testing.T) {
 	long.Skip(t)
 	t.Parallel()
 	t.Run("of a voter", func(t *testing.T) {
 		c := newCluster(t, nil)
-		testRolledBackDisk(t, c, c.followers()[0])
+		testRevertedDisk(t, c, c.followers()[0])
 	})
 	t.Run("of a learner", func(t *testing.T) {
 		c := newCluster(t, nil)
-		testRolledBackDisk(t, c, c.add("e1", "east", command.RoleLearner))
+		testRevertedDisk(t, c, c.add("e1", "east", command.RoleLearner))
 	})
 }
 
-func testRolledBackDisk(t *testing.T, c *cluster, f *member) {
+func testRevertedDisk(t *testing.T, c *cluster, f *member) {
 	t.Helper()
 	c.leader().mustPut("a", "1")
 	c.awaitInSync()
@@ -1347,7 +1346,7 @@ func (m *member) endsOutdated(because error) {
 
 // A rolled-back disk is recorded at its first handshake, even if its process exits before it can be
 // contacted.
-func TestCheck_RecordsRollbackAtFirstHandshake(t *testing.T) {
+func TestCheck_RecordsRevertAtFirstHandshake(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		m, checker := c.followers()[0], c.leader()
@@ -1368,7 +1367,7 @@ func TestCheck_RecordsRollbackAtFirstHandshake(t *testing.T) {
 
 // A peer may read the handshake of an exited process after the handshake of the restarted process.
 // The late handshake has a lower start count, but does not indicate a rollback.
-func TestCheck_DoesNotMistakeLateHandshakeForRollback(t *testing.T) {
+func TestCheck_DoesNotMistakeLateHandshakeForRevert(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		m, checker := c.followers()[0], c.leader()
@@ -1388,7 +1387,7 @@ func TestCheck_DoesNotMistakeLateHandshakeForRollback(t *testing.T) {
 
 // Only voters decide whether a voter's disk was rolled back, even if a learner remembers more than
 // they do.
-func TestCheck_LearnerAcceptsRolledBackVoters(t *testing.T) {
+func TestCheck_LearnerAcceptsRevertedVoters(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		e1 := c.add("e1", "east", command.RoleLearner)
@@ -1425,7 +1424,7 @@ var home = []string{"n1", "n2", "n3"}
 
 // saveHome stops the voters, backs up their data directories and starts them again. The returned
 // function restores the backups, and must be called while the voters are stopped.
-func (c *cluster) saveHome() (rollBack func()) {
+func (c *cluster) saveHome() (revert func()) {
 	c.t.Helper()
 	backup := c.t.TempDir()
 	for _, name := range home {
@@ -1450,7 +1449,7 @@ func (c *cluster) saveHome() (rollBack func()) {
 
 // All voters are rolled back to one backup, but a learner is not. When the learner reconnects,
 // either it is ahead of the voters, or they have advanced past it with different writes.
-func TestLearner_DoesNotServeDataThatVotersRolledBack(t *testing.T) {
+func TestLearner_DoesNotServeDataThatVotersReverted(t *testing.T) {
 	long.Skip(t)
 	t.Parallel()
 	put := func(c *cluster, key string, n int) (last uint64) {
@@ -1459,15 +1458,15 @@ func TestLearner_DoesNotServeDataThatVotersRolledBack(t *testing.T) {
 		}
 		return last
 	}
-	begin := func(t *testing.T) (c *cluster, e1 *member, rollBack func()) {
+	begin := func(t *testing.T) (c *cluster, e1 *member, revert func()) {
 		c = newCluster(t, nil)
 		e1 = c.add("e1", "east", command.RoleLearner)
 		c.leader().mustPut("a", "as saved")
 		c.awaitInSync()
-		rollBack = c.saveHome()
+		revert = c.saveHome()
 		last := put(c, "a", 100)
 		eventually(t, "e1 has it", func() bool { return e1.state.Revision() >= last })
-		return c, e1, rollBack
+		return c, e1, revert
 	}
 	// firstResponse retries a consistent read until it succeeds or fails with command.ErrAhead.
 	firstResponse := func(e1 *member) (value string, err error) {
@@ -1480,11 +1479,11 @@ func TestLearner_DoesNotServeDataThatVotersRolledBack(t *testing.T) {
 		return value, err
 	}
 	t.Run("it is ahead", func(t *testing.T) {
-		c, e1, rollBack := begin(t)
+		c, e1, revert := begin(t)
 		for _, name := range home {
 			c.members[name].stop()
 		}
-		rollBack()
+		revert()
 		for _, name := range home {
 			c.members[name].start()
 		}
@@ -1506,7 +1505,7 @@ func TestLearner_DoesNotServeDataThatVotersRolledBack(t *testing.T) {
 		}
 	})
 	t.Run("its term is ahead too", func(t *testing.T) {
-		c, e1, rollBack := begin(t)
+		c, e1, revert := begin(t)
 		for range 4 {
 			c.saveHome() // only for the election that follows
 			last := put(c, "a", 1)
@@ -1516,7 +1515,7 @@ func TestLearner_DoesNotServeDataThatVotersRolledBack(t *testing.T) {
 		for _, name := range home {
 			c.members[name].stop()
 		}
-		rollBack()
+		revert()
 		for _, name := range home {
 			c.members[name].start()
 		}
@@ -1528,7 +1527,7 @@ func TestLearner_DoesNotServeDataThatVotersRolledBack(t *testing.T) {
 	})
 	for name, stopped := range map[string]bool{"it was stopped meanwhile": true, "it was cut off meanwhile": false} {
 		t.Run(name, func(t *testing.T) {
-			c, e1, rollBack := begin(t)
+			c, e1, revert := begin(t)
 			had := e1.state.Revision()
 			if stopped {
 				e1.stop()
@@ -1538,7 +1537,7 @@ func TestLearner_DoesNotServeDataThatVotersRolledBack(t *testing.T) {
 			for _, name := range home {
 				c.members[name].stop()
 			}
-			rollBack()
+			revert()
 			for _, name := range home {
 				c.members[name].start()
 			}

@@ -41,7 +41,7 @@ type (
 func (idleFSM) Observe(func(index, term uint64, e *logentry.Entry, results []command.Result)) {}
 func (idleFSM) Awaited(func(command.ID) bool)                                                 {}
 func (newState) Stamp() (command.Stamp, time.Time)                                            { return 0, time.Time{} }
-func (newState) Level() uint32                                                                { return command.Level }
+func (newState) Protocol() uint32                                                             { return command.Protocol }
 func (newIdentity) Diverged() uint64                                                          { return 0 }
 
 // assembledGraph inspects a node's components. It also returns their fields that hold functions, which it cannot follow.

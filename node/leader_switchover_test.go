@@ -36,7 +36,7 @@ func TestNewLeader_HoldsRequestsUntilFirstCommandIsApplied(t *testing.T) {
 		ended := make(chan error, reads+1)
 		ctx := c.timeoutContext()
 		for range reads {
-			go func() { _, err := third.n.Load().ReadIndex(ctx, false); ended <- err }()
+			go func() { _, err := third.n.Load().ReadIndex(ctx); ended <- err }()
 		}
 		go func() { _, err := third.put("k", "v"); ended <- err }()
 		select {

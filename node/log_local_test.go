@@ -211,14 +211,14 @@ func TestNew_ToleratesCorruptLastAppliedEntry(t *testing.T) {
 				c.write("a", mark)
 				c.awaitInSync()
 				f.stop()
-				rollBack := f.keepState()
+				revert := f.keepState()
 				f.start()
 				for i := range 50 {
 					c.write("a", fmt.Sprint(i))
 				}
 				c.awaitInSync()
 				f.stop()
-				rollBack()
+				revert()
 				found := false
 				err := filepath.WalkDir(f.dir, func(path string, e fs.DirEntry, err error) error {
 					if err != nil || e.IsDir() || strings.HasPrefix(e.Name(), "state.db") {

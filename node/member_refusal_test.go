@@ -28,7 +28,7 @@ func (u uncheckedTransport) CallAddr(ctx context.Context, addr string, method ui
 // Announce fails as it does with a learner's certificate.
 func (uncheckedTransport) Announce(context.Context, string) error { return command.ErrWrongCertificate }
 
-func TestJoin_LearnerLearnsOfRollbackDespiteUncheckedConnections(t *testing.T) {
+func TestJoin_LearnerLearnsOfRevertDespiteUncheckedConnections(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		e1, w1 := c.add("e1", "east", command.RoleLearner), c.add("w1", "west", command.RoleLearner)

@@ -7,12 +7,23 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/logentry"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/handover"
+	"github.com/holdfast-db/holdfast/node/internal/membership"
+	"github.com/holdfast-db/holdfast/node/internal/request"
 	"github.com/holdfast-db/holdfast/node/internal/status"
 )
 
 // Node is one running member of a cluster. It builds, starts and stops its components, and routes
 // calls to them (api*.go, calls.go). The components own all other state.
 type Node struct {
+	// These components exist mainly for the node's owner, so their methods are the node's. They point into stack.
+	*core.Pauser
+	*handover.HealthMonitor
+	*membership.Lockouts
+	*request.Authorizer
+	*status.Reporter
+	*status.TokenChecker
+
 	env      *core.Env
 	parts    Parts
 	started  chan struct{} // closed by Start; calls from other nodes wait for it
@@ -27,6 +38,8 @@ type Node struct {
 func assemble(cfg Config, p Parts) *Node {
 	n := &Node{env: core.NewEnv(cfg), parts: p, started: make(chan struct{}), handlers: map[uint8]CallHandler{}}
 	n.stack.Assemble(n.env, p, core.Callbacks{AdmitWrite: n.stack.Gate.AdmitWrite, StateJumped: n.stateJumped, TraceApplied: n.stack.Tracer.Applied})
+	n.Pauser, n.HealthMonitor, n.Authorizer = &n.stack.Pauser, &n.stack.Health, &n.stack.Authorizer
+	n.Lockouts, n.Reporter, n.TokenChecker = &n.stack.Lockouts, &n.stack.Reporter, &n.stack.Tokens
 	p.FSM.Observe(n.applied)
 	p.FSM.Awaited(n.awaited)
 	return n
@@ -73,8 +86,8 @@ func (n *Node) Start() {
 		func() { n.stack.Transfers.BackfillLoop(n.stack.Availability.Results) },
 		func() { n.stack.Transfers.ReleaseLoop(n.stack.Availability.Results) },
 		n.stack.Fence.Run,
-		n.stack.Rollbacks.WatchCompetingHomes,
-		n.stack.Rollbacks.ServeLocks,
+		n.stack.LostWrites.WatchCompetingHomes,
+		n.stack.LostWrites.ServeLocks,
 		n.stack.Sessions.Run,
 		n.stack.Sessions.RunQueues,
 		n.stack.Timekeeper.Run,

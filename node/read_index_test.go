@@ -49,7 +49,7 @@ func TestReadIndex_AsksOnlyAMajorityAndHedgesSilentVoters(t *testing.T) {
 		read := func() error {
 			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 			defer cancel()
-			_, err := leader.ReadIndex(ctx, false)
+			_, err := leader.ReadIndex(ctx)
 			return err
 		}
 		asked.Store(0)

@@ -176,8 +176,8 @@ func TestPause_ServesLocalDataWithoutDisturbingCluster(t *testing.T) {
 		if took := time.Since(began); took > time.Second {
 			t.Errorf("it took %v until it had what it missed", took)
 		}
-		c.sees(e, "e1 is level", func(r command.Replica) bool { return r.Status == "level" && r.Lag.Entries == 0 && r.Lag.Seconds >= 0 })
-		eventually(t, "e1 calls itself level", func() bool { s := e.replica.ReplicaStatus(); return s.Running && s.Status == "level" })
+		c.sees(e, "e1 is caught up", func(r command.Replica) bool { return r.Status == "level" && r.Lag.Entries == 0 && r.Lag.Seconds >= 0 })
+		eventually(t, "e1 calls itself caught up", func() bool { s := e.replica.ReplicaStatus(); return s.Running && s.Status == "level" })
 	})
 }
 

@@ -451,12 +451,12 @@ func TestNew_UsesFullTransferIfNoPeerHasRange(t *testing.T) {
 		c.awaitInSync()
 		m := c.followers()[0]
 		m.stop()
-		rollBack := m.keepState()
+		revert := m.keepState()
 		m.start()
 		c.write("a", "2")
 		c.awaitInSync()
 		m.stop()
-		rollBack() // the member must now replay its log
+		revert() // the member must now replay its log
 		s := states[m]
 		s.dropped = true
 		s.bad.Store(true)
@@ -628,7 +628,7 @@ func TestNew_RejectsLogThatEndsBeforeCommitMarker(t *testing.T) {
 				c.write("a", "first")
 				c.awaitInSync()
 				f.stop()
-				rollBack := f.keepState()
+				revert := f.keepState()
 				f.start()
 				for i := range 20 {
 					c.write("a", fmt.Sprint(i))
@@ -636,7 +636,7 @@ func TestNew_RejectsLogThatEndsBeforeCommitMarker(t *testing.T) {
 				c.awaitInSync()
 				f.stop()
 				if lost == "the end of the log" {
-					rollBack()
+					revert()
 				} else {
 					f.SetAside()
 				}

@@ -44,13 +44,13 @@ func TestDivergence_KeepsTheReplicaUntilItsChangesAreSetAside(t *testing.T) {
 	})
 }
 
-func TestLearner_RecognizesARollbackAfterCompaction(t *testing.T) {
+func TestLearner_RecognizesARevertAfterCompaction(t *testing.T) {
 	long.Skip(t)
 	for name, tc := range map[string]struct {
-		trimmed, rolledBack bool
+		trimmed, reverted bool
 	}{
-		"continues from the log": {rolledBack: true},
-		"needs a state transfer": {trimmed: true, rolledBack: true},
+		"continues from the log": {reverted: true},
+		"needs a state transfer": {trimmed: true, reverted: true},
 		"merely behind":          {trimmed: true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -64,7 +64,7 @@ func TestLearner_RecognizesARollbackAfterCompaction(t *testing.T) {
 				c.write("a", "as saved")
 				c.awaitInSync()
 				common := e1.state.Revision()
-				rollBack := c.saveHome()
+				revert := c.saveHome()
 				time.Sleep(time.Second)
 				c.write("a", "lost")
 				c.awaitInSync()
@@ -74,8 +74,8 @@ func TestLearner_RecognizesARollbackAfterCompaction(t *testing.T) {
 					c.members[name].stop()
 				}
 				time.Sleep(time.Minute)
-				if tc.rolledBack {
-					rollBack()
+				if tc.reverted {
+					revert()
 				}
 				for _, name := range home {
 					c.members[name].logStore = raftlog.Bolt // raft-wal can still read trimmed entries
@@ -93,7 +93,7 @@ func TestLearner_RecognizesARollbackAfterCompaction(t *testing.T) {
 					}
 				}
 				e1.start()
-				if !tc.rolledBack {
+				if !tc.reverted {
 					eventually(t, "the replica equals the leader's", func() bool { return e1.state.Head().Lineage == c.leader().state.Head().Lineage })
 					return
 				}
@@ -113,14 +113,14 @@ func TestRepair_SetsLostChangesAsideBeforeItFetchesAnything(t *testing.T) {
 		e1 := c.add("e1", "east", command.RoleLearner)
 		c.write("a", "as saved")
 		c.awaitInSync()
-		rollBack := c.saveHome()
+		revert := c.saveHome()
 		c.write("a", "lost")
 		c.awaitInSync()
 		e1.stop()
 		for _, name := range home {
 			c.members[name].stop()
 		}
-		rollBack()
+		revert()
 		for _, name := range home {
 			c.members[name].start()
 		}

@@ -92,6 +92,8 @@ func TestRestore_GivesNoLockToASecondHolder(t *testing.T) {
 				want(false, "retaken", "withdrawn-late", "begun", "handed-over", "delayed", "revoked")
 				want(!fails, "unrelated", "unclaimed")
 				time.Sleep(command.MinLockPause + time.Second)
+				want(!fails, "still-paused")
+				c.endLockPause()
 				want(true, "unrelated", "delayed", "revoked")
 				want(fails, "begun", "handed-over")
 				c.awaitInSync()

@@ -76,19 +76,6 @@ func TestSession_IsNotRenewedAfterARestoreThatMayHaveLostItsLocks(t *testing.T) 
 	})
 }
 
-func TestLockPause_IsExtendedWhileANodeOfAnotherClusterRuns(t *testing.T) {
-	simulated(t, func(t *testing.T) {
-		m, survivor := newCluster(t, nil).leader(), newCluster(t, nil).leader()
-		if _, err := m.n.Load().Propose(t.Context(), &command.AdvanceRevision{}); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := survivor.tr.CallAddr(t.Context(), m.addr, 0, nil); err == nil {
-			t.Fatal("the node of another cluster was accepted")
-		}
-		eventually(t, "the pause is extended", func() bool { return m.n.Load().Status().LocksPaused > 4*time.Minute })
-	})
-}
-
 func TestLockPause_UsesATTLThatAnyWitnessKnows(t *testing.T) {
 	edge := command.Witness{Name: "edge", Site: "shop", Revision: 100, Locks: []command.WitnessedLock{{Key: []byte("k"), Revision: 99, Session: command.Session{ID: "s"}, Unknown: true}}}
 	learner := command.Witness{Name: "learner", Revision: 100, Locks: []command.WitnessedLock{{Key: []byte("k"), Revision: 99, Session: command.Session{ID: "s", TTL: "1m"}}}}
@@ -97,6 +84,7 @@ func TestLockPause_UsesATTLThatAnyWitnessKnows(t *testing.T) {
 			simulated(t, func(t *testing.T) {
 				c := newCluster(t, nil)
 				c.propose(&command.AdvanceRevision{})
+				c.endLockPause()
 				for _, w := range order {
 					if err := c.leader().n.Load().ReportWitness(t.Context(), w); err != nil {
 						t.Fatal(err)

@@ -19,10 +19,9 @@ import (
 // awaitRestart waits until m asks to be restarted, and then restarts it with startWithRestarts.
 func (m *member) awaitRestart() {
 	m.t.Helper()
-	var restart *node.Restart
 	select {
 	case err := <-m.n.Load().Fatal():
-		if !errors.As(err, &restart) {
+		if _, ok := errors.AsType[*node.Restart](err); !ok {
 			m.t.Fatalf("%s ended with %v", m.name, err)
 		}
 	case <-time.After(testTimeout):
@@ -42,8 +41,7 @@ func (m *member) startWithRestarts() {
 			m.cfg.Self.Role, m.cfg.Home = command.RoleVoter, true
 		}
 		err := m.tryStart(m.t.Context())
-		var restart *node.Restart
-		if !errors.As(err, &restart) {
+		if _, ok := errors.AsType[*node.Restart](err); !ok {
 			if err != nil {
 				m.t.Fatal(err)
 			}
@@ -69,7 +67,7 @@ func promotable(t *testing.T) (c *cluster, east, west *member) {
 	c = newCluster(t, nil)
 	east, west = c.add("e1", "east", command.RoleLearner), c.add("w1", "west", command.RoleLearner)
 	for _, m := range []*member{east, west} {
-		eventually(t, m.name+" is level", func() bool { return !m.state.LastFresh().IsZero() })
+		eventually(t, m.name+" is caught up", func() bool { return !m.state.LastFresh().IsZero() })
 	}
 	return c, east, west
 }
@@ -100,7 +98,7 @@ func promote(t *testing.T, at *member, site string) command.PromotionPlan {
 	return plan
 }
 
-func (m *member) level(with *member) bool {
+func (m *member) hasCaughtUp(with *member) bool {
 	a, b := m.state.Head(), with.state.Head()
 	return a.Revision == b.Revision && a.Lineage == b.Lineage && a.Cluster == b.Cluster
 }
@@ -128,7 +126,7 @@ func TestPromoteSite_UsesDataOfMostCompleteLearner(t *testing.T) {
 			t.Errorf("the first write of the new home has revision %d", rev)
 		}
 		west.awaitRestart()
-		eventually(t, "west is level", func() bool { return west.level(east) })
+		eventually(t, "west is caught up", func() bool { return west.hasCaughtUp(east) })
 		for _, m := range []*member{east, west} {
 			v, err := m.read("b", command.ReadOptions{Mode: command.ReadConsistent})
 			if err != nil || len(v) != 40 {
@@ -194,7 +192,7 @@ func TestPromoteSite_PromotesAtMostOneOfTwoConnectedSites(t *testing.T) {
 		first.startWithRestarts()
 		first.mustPut("a", "2")
 		second.awaitRestart()
-		eventually(t, "the other one follows", func() bool { return second.level(first) })
+		eventually(t, "the other one follows", func() bool { return second.hasCaughtUp(first) })
 	})
 }
 
@@ -307,7 +305,7 @@ func TestFence_LateMemberWithoutExtraEntriesFollowsNewHome(t *testing.T) {
 		east.mustPut("a", "2")
 		west.start()
 		west.awaitRestart()
-		eventually(t, "west is level", func() bool { return west.level(east) })
+		eventually(t, "west is caught up", func() bool { return west.hasCaughtUp(east) })
 		if west.disk.Identity().Epoch != 2 {
 			t.Errorf("its identity is %+v", west.disk.Identity())
 		}
@@ -389,7 +387,7 @@ func TestPromoteSite_ReturningSeedFollowsLaterPromotion(t *testing.T) {
 			t.Fatalf("it is a %s, %+v", late.cfg.Self.Role, id)
 		}
 		late.awaitRestart()
-		eventually(t, "it is level", func() bool { return late.level(first) })
+		eventually(t, "it is caught up", func() bool { return late.hasCaughtUp(first) })
 	})
 }
 
@@ -459,7 +457,7 @@ func TestPromoteSite_SealedPromotionCompletesAfterCrashAtAnyStep(t *testing.T) {
 				if got := east.mustPut("a", "2"); got != rev+1<<32+1 {
 					t.Errorf("the first write has revision %d, the last one before %d", got, rev)
 				}
-				eventually(t, "west is level", func() bool { return west.level(east) })
+				eventually(t, "west is caught up", func() bool { return west.hasCaughtUp(east) })
 			})
 		})
 	}
@@ -490,7 +488,7 @@ func TestPromoteSite_AbandonedWhenSourceIsGone(t *testing.T) {
 			c.members[name].start()
 		}
 		c.leader().mustPut("a", "2")
-		eventually(t, "east follows the old home", func() bool { return east.level(c.leader()) })
+		eventually(t, "east follows the old home", func() bool { return east.hasCaughtUp(c.leader()) })
 	})
 }
 

@@ -39,7 +39,7 @@ func TestInstallSnapshot_LateRequestKeepsAcknowledgedEntries(t *testing.T) {
 					t.Fatalf("the log ends with entry %d, the copy with %d, %v", last, meta.Index, err)
 				}
 				req := &raft.InstallSnapshotRequest{
-					RPCHeader:       raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(leader.id.ID), Addr: []byte(leader.id.ID)},
+					ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(leader.id.ID), Addr: []byte(leader.id.ID),
 					SnapshotVersion: meta.Version, Term: leader.n.Load().Raft().CurrentTerm(), LastLogIndex: meta.Index, LastLogTerm: meta.Term,
 					Configuration: raft.EncodeConfiguration(meta.Configuration), ConfigurationIndex: meta.ConfigurationIndex, Size: meta.Size,
 				}

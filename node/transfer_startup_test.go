@@ -67,6 +67,7 @@ func TestStartupDelta_CatchesUpVoter(t *testing.T) {
 		_, last := m.ownLog()
 		m.stop()
 		c.writeMuch(1)
+		time.Sleep(3 * time.Second) // Until its next probe fails, the leader would check whether the new process is a copy.
 		m.start()
 		if got := m.n.Load().CatchUp(); got.Kind != "delta" || got.Records < 48 {
 			t.Fatalf("it caught up by %+v", got)

@@ -1,9 +1,7 @@
 package node_test
 
 import (
-	"fmt"
 	"testing"
-	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
@@ -20,37 +18,33 @@ func (c *cluster) lockPause() (p command.LockPause) {
 	return p
 }
 
-func TestLockPause_ForgetsOnlyUnusedTTLs(t *testing.T) {
-	simulated(t, func(t *testing.T) {
-		c := newCluster(t, nil)
-		c.propose(&command.SessionCreate{Session: command.Session{ID: "s", TTL: "1h", Behavior: command.BehaviorRelease}})
-		for recent, want := range map[time.Duration]time.Duration{0: time.Hour, 2 * time.Hour: 2 * time.Hour} {
-			value := fmt.Appendf(nil, `{"Cluster":%q,"Longest":%d,"Recent":%d,"Review":1}`, c.lockPause().Cluster, 24*time.Hour, recent)
-			c.propose(&command.SettingPut{Name: command.SettingLockPause, Value: value})
-			eventually(t, "the unused TTL is forgotten", func() bool { return c.lockPause().Longest == want })
-		}
-	})
+// endLockPause ends the pause of locks, as an operator does.
+func (c *cluster) endLockPause() {
+	c.t.Helper()
+	p := c.lockPause()
+	p.Length, p.Until, p.Keys = 0, 0, nil
+	c.propose(&command.SettingPut{Name: command.SettingLockPause, Value: bytesutil.MustJSON(p)})
 }
 
-func TestLockPause_AssumesTheLongestTTLForAnInvalidCursor(t *testing.T) {
+func TestLockPause_CoversAMirrorWithAnInvalidCursor(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		c, m := newCluster(t, nil), command.Mirror{ID: "m", Scope: command.Scope{Prefix: "m/"}}
+		c, m := newCluster(t, nil), command.Mirror{ID: "m", Prefix: "m/"}
 		c.propose(&command.MirrorSet{Mirror: m})
 		c.propose(&command.RemoteCopy{Mirror: "m", Cursor: []byte("{")})
 		c.propose(&command.MirrorSet{Mirror: m, Release: true})
-		if p := c.lockPause(); p.End("m/k") < command.Stamp(command.MaxLockPause) {
+		if p := c.lockPause(); p.End("m/k") < command.Never {
 			t.Errorf("the pause is %+v", p)
 		}
 	})
 }
 
-func TestPromoteSite_CanKeepLocksPaused(t *testing.T) {
+func TestPromoteSite_KeepsLocksPaused(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, east, west := promotable(t)
 		c.loseHome()
 		plan, err := west.n.Load().PromoteSite(t.Context(), "east", "", false)
 		if err == nil {
-			_, err = west.n.Load().PromoteSite(t.Context(), "east", plan.Confirm+"-pause-locks", false)
+			_, err = west.n.Load().PromoteSite(t.Context(), "east", plan.Confirm, false)
 		}
 		if err != nil {
 			t.Fatal(err)

@@ -50,7 +50,7 @@ func (n *pacedNode) written(at time.Time) uint64 {
 	return uint64(max(at.Sub(n.began), 0) / time.Millisecond)
 }
 
-func (n *pacedNode) ReadIndex(context.Context, bool) (node.ReadIndex, error) {
+func (n *pacedNode) ReadIndex(context.Context) (node.ReadIndex, error) {
 	asOf := node.Now(&n.clock)
 	time.Sleep(n.upTo(20 * time.Millisecond))
 	if !n.reachable.Load() {
@@ -62,7 +62,7 @@ func (n *pacedNode) ReadIndex(context.Context, bool) (node.ReadIndex, error) {
 }
 
 func (n *pacedNode) Probe(ctx context.Context, _ time.Duration, _ bool) (node.ReadIndex, error) {
-	return n.ReadIndex(ctx, true)
+	return n.ReadIndex(ctx)
 }
 
 func (n *pacedNode) Await(_ context.Context, p node.ReadIndex) error {

@@ -20,7 +20,7 @@ import (
 type Source interface {
 	// ReadIndex returns a position that has every acknowledged write, and Await waits until the state
 	// has reached it.
-	ReadIndex(ctx context.Context, lease bool) (node.ReadIndex, error)
+	ReadIndex(ctx context.Context) (node.ReadIndex, error)
 	Await(ctx context.Context, p node.ReadIndex) error
 	View() (command.View, error)
 	Clock() node.Clock
@@ -205,12 +205,12 @@ func (r *Reader) gate(ctx context.Context, o command.ReadOptions, fresh bool) (a
 		mode = command.ReadStale
 	}
 
-	if mode == command.ReadConsistent && o.Confirmed {
+	if mode != command.ReadStale && o.Confirmed {
 		asOf, known = r.proof.get()
 		return asOf, known, nil
 	}
 	if mode != command.ReadStale {
-		if asOf, err = r.awaitReadIndex(ctx, mode == command.ReadDefault); err == nil {
+		if asOf, err = r.awaitReadIndex(ctx); err == nil {
 			return asOf, true, nil
 		}
 		asOf, known = r.proof.get()
@@ -221,7 +221,7 @@ func (r *Reader) gate(ctx context.Context, o command.ReadOptions, fresh bool) (a
 	switch {
 	case o.MaxStale > 0 && (fresh || !known || age(asOf, r.clock) > o.MaxStale):
 		short, cancel := context.WithTimeout(ctx, r.cfg.BoundedWait+2*r.node.RoundTrip())
-		t, err := r.awaitReadIndex(short, false)
+		t, err := r.awaitReadIndex(short)
 		cancel()
 		if err == nil {
 			return t, true, nil
@@ -241,7 +241,7 @@ func (r *Reader) gate(ctx context.Context, o command.ReadOptions, fresh bool) (a
 	case !known && r.state.LastFresh().IsZero():
 		// The replica has never been known to be up to date, so it may still be in its initial
 		// catch-up and lack any amount of data.
-		t, err := r.awaitReadIndex(ctx, true)
+		t, err := r.awaitReadIndex(ctx)
 		if err != nil {
 			return asOf, false, command.ErrNotReady.With("it has no complete replica, because it is new or has lost its data (see holdfast status), and cannot get one yet: %v",
 				err)
@@ -253,8 +253,8 @@ func (r *Reader) gate(ctx context.Context, o command.ReadOptions, fresh bool) (a
 
 // awaitReadIndex gets a read index from the leader and waits, up to Config.Wait, until this node
 // has applied it. It returns the resulting freshness proof.
-func (r *Reader) awaitReadIndex(ctx context.Context, lease bool) (node.Instant, error) {
-	p, err := r.node.ReadIndex(ctx, lease)
+func (r *Reader) awaitReadIndex(ctx context.Context) (node.Instant, error) {
+	p, err := r.node.ReadIndex(ctx)
 	if err != nil {
 		return node.Instant{}, err
 	}
@@ -287,7 +287,7 @@ func (r *Reader) awaitRevision(ctx context.Context, o command.ReadOptions) error
 	if !o.MayCome && r.state.Revision() < o.MinRevision {
 		// The client got this revision from a response, so the leader has it. Requesting a read
 		// index makes the leader send the missing entries and the commit index immediately.
-		_, _ = r.awaitReadIndex(short, true) // Only the revision matters, and it is checked below.
+		_, _ = r.awaitReadIndex(short) // Only the revision matters, and it is checked below.
 	}
 	if err := r.state.WaitRevision(short, o.MinRevision); err != nil {
 		if ctx.Err() != nil {

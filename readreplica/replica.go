@@ -275,27 +275,27 @@ func (r *Replica) ReplicaStatus() command.ReplicaStatus {
 	failure, limit := r.node.Failure(), r.contactLimit()
 	switch {
 	case errors.Is(failure, command.ErrFenced):
-		s.Status = "fenced"
+		s.Status = command.ReplicaFenced
 	case failure != nil:
-		s.Status = "failed"
+		s.Status = command.ReplicaFailed
 	case s.Disk == command.DiskStalled:
-		s.Status = "stalled"
+		s.Status = command.ReplicaStalled
 	case s.Diverged != 0:
-		s.Status = "diverged"
+		s.Status = command.ReplicaDiverged
 	case len(s.Damaged) > 0:
-		s.Status = "damaged"
+		s.Status = command.ReplicaDamaged
 	case !s.Running:
-		s.Status = "paused"
+		s.Status = command.ReplicaPaused
 	case contact > limit && now-time.Duration(r.resumedAt.Load()) <= limit:
-		s.Status = "catching-up" // It was just resumed, so the pause explains the lack of contact.
+		s.Status = command.ReplicaCatchingUp // It was just resumed, so the pause explains the lack of contact.
 	case contact > limit, contact < 0 && now-r.began > limit:
-		s.Status = "cut-off"
+		s.Status = command.ReplicaCutOff
 	case contact < 0:
-		s.Status = "starting"
+		s.Status = command.ReplicaStarting
 	case r.waiting.Load() > 1, r.returning.Load(), !r.provenSince(time.Duration(r.resumedAt.Load())):
-		s.Status = "catching-up"
+		s.Status = command.ReplicaCatchingUp
 	default:
-		s.Status = "level"
+		s.Status = command.ReplicaCaughtUp
 	}
 	return s
 }

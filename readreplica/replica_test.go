@@ -148,7 +148,7 @@ func (n *fakeNode) ask() (node.ReadIndex, error) {
 	return node.ReadIndex{Index: max(100, n.lost.Load()), AsOf: node.Now(&n.clock)}, nil
 }
 
-func (n *fakeNode) ReadIndex(context.Context, bool) (node.ReadIndex, error) { return n.ask() }
+func (n *fakeNode) ReadIndex(context.Context) (node.ReadIndex, error) { return n.ask() }
 func (n *fakeNode) Probe(context.Context, time.Duration, bool) (node.ReadIndex, error) {
 	return n.ask()
 }
@@ -242,7 +242,7 @@ func TestFreshnessProof_CountsOnceItsIndexIsApplied(t *testing.T) {
 		synctest.Wait()
 		info, err = r.Read(t.Context(), stale, nothing)
 		if err != nil || info.Staleness > DefaultProbeInterval {
-			t.Errorf("once level: %+v, %v", info, err)
+			t.Errorf("once caught up: %+v, %v", info, err)
 		}
 	})
 }
@@ -523,7 +523,7 @@ func TestReplicaStatus_FollowsProbeResults(t *testing.T) {
 
 // A replica whose contents differ from the leader's serves no reads in any mode.
 // The leader's index goes down if all voters are rolled back.
-func TestReplicaStatus_DoesNotWaitForAnIndexThatWasRolledBack(t *testing.T) {
+func TestReplicaStatus_DoesNotWaitForAnIndexThatWasReverted(t *testing.T) {
 	for _, lagged := range []time.Duration{2 * time.Second, time.Minute} {
 		started(t, true, func(t *testing.T, n *fakeNode, r *Replica) {
 			n.reachable.Store(false)

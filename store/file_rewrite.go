@@ -222,7 +222,7 @@ func (s *State) finishRewrite(old *statefile.File, b *statefile.Builder, from sc
 	n.file = file
 	s.current.Store(&n)
 	s.mu.Unlock()
-	s.retireLater(old, file)
+	s.closeLater(old, file)
 	return nil
 }
 

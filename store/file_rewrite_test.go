@@ -85,7 +85,7 @@ func TestRewrite_ShrinksFileAndKeepsContents(t *testing.T) {
 	rec, err := open.Get("key/000010")
 	wantValue(t, rec, err, strings.Repeat("v", 500))
 	open.Close()
-	s.transfers.retiring.Wait()
+	s.transfers.closing.Wait()
 	rec, err = s.Get("key/000010")
 	wantValue(t, rec, err, "changed")
 

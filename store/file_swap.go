@@ -183,16 +183,16 @@ func (s *State) replace(n *stateVersion) {
 	s.revised.advance(n.meta.Revision)
 	s.dropSavedDelta(n.seq)
 	s.watches.WakeAll()
-	s.retireLater(old.file, n.file)
+	s.closeLater(old.file, n.file)
 }
 
-// retireLater moves corruption reporting and disk monitoring from the replaced file f to its
+// closeLater moves corruption reporting and disk monitoring from the replaced file f to its
 // successor. It closes f in the background once the last view of f has been closed.
-func (s *State) retireLater(f, next *statefile.File) {
+func (s *State) closeLater(f, next *statefile.File) {
 	s.attach(next)
-	f.Corruption.Retire()
-	s.transfers.retiring.Go(func() {
-		if err := f.Retire(); err != nil {
+	f.Corruption.Abandon()
+	s.transfers.closing.Go(func() {
+		if err := f.CloseWhenUnused(); err != nil {
 			s.log.Warn("cannot close the replaced state file", "error", err)
 		}
 	})

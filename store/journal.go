@@ -103,7 +103,7 @@ func ReadPageUnverified(page []byte, after, through uint64, fn func(*command.Cha
 }
 
 // PageHasFleetSetting reports whether a history page stores a setting that requires
-// command.LevelFleets. It does not verify the page.
+// command.ProtocolFleets. It does not verify the page.
 func PageHasFleetSetting(page []byte) (found bool, err error) {
 	err = ReadPageUnverified(page, 0, math.MaxUint64, func(c *command.Change) error {
 		found = found || (!c.Deleted && schema.IsFleetSetting(&c.Record))

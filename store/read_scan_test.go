@@ -16,7 +16,7 @@ import (
 // unless ttl is 0. Only the first key of a revision has no record of its deadline.
 func putExpiringKeys(t testing.TB, s *State, n, step, perRevision int, ttl time.Duration) {
 	inOneEntry(t, s, func(b *Batch) {
-		b.UseLevel(command.LevelFleets)
+		b.UseProtocol(command.ProtocolFleets)
 		for i := 0; i < n; i += step {
 			key, value := fmt.Sprintf("k/%06d", i), strings.Repeat("v", 256)
 			if ttl == 0 {

@@ -75,7 +75,7 @@ func (v *View) Given(rev uint64) error { return v.version.meta.CheckRevision(rev
 // Restored returns the revision of the last restore from a snapshot file, or 0 if there was none.
 func (v *View) Restored() uint64 { return v.version.meta.Restored.Revision }
 
-// Advanced returns the revision that followed the last jump past a rollback, or 0 if there was none.
+// Advanced returns the revision that followed the last jump past a disk revert, or 0 if there was none.
 func (v *View) Advanced() uint64 { return v.version.meta.Advanced() }
 
 // Reach returns the revision at which a reader arrives if it advances by up to n revisions from the

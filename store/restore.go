@@ -283,7 +283,7 @@ func (r *restorer) complete(b *Batch) (err error) {
 	if _, used, err := b.Get(QueuesUsed); err != nil {
 		return err
 	} else if used {
-		r.meta.Level = max(r.meta.Level, command.LevelQueues)
+		r.meta.Protocol = max(r.meta.Protocol, command.ProtocolQueues)
 	}
 	r.out.Limiter = statefile.RateLimiter{}
 	r.out.Start()
@@ -323,7 +323,7 @@ func (r *restorer) deriveMeta(now *schema.Meta) {
 	// Blocking queries on any prefix must see that it may have changed.
 	m.LastDelete, m.Oldest, m.Buried = rev, rev, rev
 	m.Keys, m.DataBytes, m.SystemKeys, m.SystemBytes, m.OnceBytes = held.Keys, held.DataBytes, held.SystemKeys, held.SystemBytes, held.OnceBytes
-	m.Changes, m.ChangeBytes, m.Level = held.Changes, held.ChangeBytes, max(m.Level, held.Level)
+	m.Changes, m.ChangeBytes, m.Protocol = held.Changes, held.ChangeBytes, max(m.Protocol, held.Protocol)
 	m.Restored = schema.Restored{ID: r.staged.id, Revision: rev, Follows: now.Revision, Wall: now.Wall}
 	m.RollHash(rev)
 	// The file has no obsolete records.
@@ -347,10 +347,10 @@ func (r *restorer) record(at schema.Position, rec *command.Record) error {
 		if err := r.expiring.Add(rec.Key, schema.Pointer{Deleted: true}); err != nil {
 			return err
 		}
-		r.meta.Level = max(r.meta.Level, command.LevelExpiry)
+		r.meta.Protocol = max(r.meta.Protocol, command.ProtocolExpiry)
 	}
 	if schema.IsFleetSetting(rec) {
-		r.meta.Level = max(r.meta.Level, command.LevelFleets)
+		r.meta.Protocol = max(r.meta.Protocol, command.ProtocolFleets)
 	}
 	r.last = at
 	c := schema.Change{At: at, Table: schema.TableKV, Rec: *rec}
@@ -400,7 +400,7 @@ func (r *restorer) emit(to func(page []byte) error) error {
 // results of idempotent writes are kept, even those of writes that the restore rolls back: such a write
 // has been applied once, and a retry must not undo a part of the restore.
 func (b *Batch) keptSpaces() []string {
-	if b.HasUsedLevel(command.LevelFleets) {
+	if b.HasUsedProtocol(command.ProtocolFleets) {
 		return []string{SpaceRemoved, SpaceOnce, SpaceRetained}
 	}
 	return []string{SpaceRemoved}
@@ -537,7 +537,7 @@ func (r *stagedReader) unchanged(b *Batch) bool {
 	return err == nil && n == len(r.read)
 }
 
-// HasLost reports whether a snapshot file is from a timeline that this cluster has lost in a rollback or a
+// HasLost reports whether a snapshot file is from a timeline that this cluster has lost in a disk revert or a
 // site promotion. A revision that was assigned twice is only recognized while it is in history.
 func (s *State) HasLost(file *snapfile.Info) bool {
 	v, err := s.view()

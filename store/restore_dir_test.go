@@ -4,14 +4,12 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"reflect"
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
@@ -172,23 +170,14 @@ func TestRestoreDir_RejectsUsedDirectoriesAndRepeatsAfterACrash(t *testing.T) {
 	}
 }
 
-func TestRestoreDir_KeepsTheGuaranteesOfLocksAndJournals(t *testing.T) {
+func TestRestoreDir_KeepsTheRequiredJournals(t *testing.T) {
 	from, snapshot := clusterWithSnapshot(t)
 	base := from.Revision()
 	required := []command.JournalRequirement{{Prefix: "state/", Journaled: "backup", Wait: "5s"}}
-	records := []command.Record{settingRecord(command.SettingRequiredJournals, required), restore.LockPauseRecord(command.LockPause{Longest: time.Hour})}
-	held := []string{"semaphore/.lock"}
-	records = append(records, command.Record{Key: "semaphore/endless", Session: "endless"})
-	for i := range 2 * command.MaxPausedKeys {
-		key := fmt.Sprint("held/", i)
-		held, records = append(held, key), append(records, command.Record{Key: key, Session: "endless"})
-	}
 	inOneEntry(t, from, func(b *Batch) {
-		b.SetSession(&command.Session{ID: "endless"})
-		for _, rec := range records {
-			rec.CreateRevision = b.NextRevision()
-			b.Put(rec)
-		}
+		rec := settingRecord(command.SettingRequiredJournals, required)
+		rec.CreateRevision = b.NextRevision()
+		b.Put(rec)
 	})
 	dir := filepath.Join(t.TempDir(), "new")
 	if _, err := RestoreDir(t.Context(), restore.Target{Dir: dir, Node: "n1", Site: "home"}, sourceOf(t, from, snapshot, base)); err != nil {
@@ -198,29 +187,18 @@ func TestRestoreDir_KeepsTheGuaranteesOfLocksAndJournals(t *testing.T) {
 	if got, _, err := command.ReadJournalRequirements(v); !reflect.DeepEqual(got, required) {
 		t.Errorf("the requirements are %+v, %v", got, err)
 	}
-	p, _, err := command.ReadLockPause(v)
-	if p.End("free") != command.Stamp(time.Hour) || p.Longest != time.Hour || len(p.Keys) > command.MaxPausedKeys {
-		t.Errorf("the pause is %+v, %v", p, err)
-	}
-	for _, key := range held {
-		if p.End(key) != command.Never {
-			t.Fatalf("%s is not withheld", key)
-		}
-	}
 }
 
 func TestRestoreDir_PausesLocksAlthoughTheDataHasNoSessions(t *testing.T) {
-	for strict, want := range map[bool]time.Duration{false: command.MinLockPause, true: command.IndefinitePause} {
-		source := restore.Source{Replay: func(func(*command.Change) error) (snapfile.Info, error) { return snapfile.Info{Revision: 1}, nil }}
-		dir := filepath.Join(t.TempDir(), "new")
-		got, err := RestoreDir(t.Context(), restore.Target{Dir: dir, Node: "n1", Site: "home", PauseLocks: strict}, source)
-		if err != nil {
-			t.Fatal(err)
-		}
-		p, _, err := command.ReadLockPause(mustView(t, openTestState(t, StateConfig{Dir: dir})))
-		if got.LockPause != want || p.End("k") != command.Stamp(want) {
-			t.Errorf("reported a pause of %v and stored %+v, %v; want %v", got.LockPause, p, err, want)
-		}
+	source := restore.Source{Replay: func(func(*command.Change) error) (snapfile.Info, error) { return snapfile.Info{Revision: 1}, nil }}
+	dir := filepath.Join(t.TempDir(), "new")
+	got, err := RestoreDir(t.Context(), restore.Target{Dir: dir, Node: "n1", Site: "home"}, source)
+	if err != nil {
+		t.Fatal(err)
+	}
+	p, _, err := command.ReadLockPause(mustView(t, openTestState(t, StateConfig{Dir: dir})))
+	if got.LockPause != command.IndefinitePause || p.End("k") != command.Never {
+		t.Errorf("reported a pause of %v and stored %+v, %v", got.LockPause, p, err)
 	}
 }
 

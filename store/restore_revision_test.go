@@ -31,10 +31,10 @@ func TestRebuiltRevision_PassesEarlierRebuilds(t *testing.T) {
 	}
 }
 
-func TestLevelOfSetting_PreventsADowngradeDuringAnIndefinitePause(t *testing.T) {
-	for length, want := range map[time.Duration]uint32{0: command.LevelFirstRelease, time.Minute: command.LevelFirstRelease, command.IndefinitePause: command.LevelFleets} {
-		if got := levelOfSetting(command.Setting{Name: command.SettingLockPause, Value: restore.LockPauseRecord(command.LockPause{Length: length}).Value}); got != want {
-			t.Errorf("a pause of %v needs level %d, want %d", length, got, want)
+func TestProtocolOfSetting_PreventsADowngradeDuringAnIndefinitePause(t *testing.T) {
+	for length, want := range map[time.Duration]uint32{0: command.ProtocolFirstRelease, time.Minute: command.ProtocolFirstRelease, command.IndefinitePause: command.ProtocolFleets} {
+		if got := protocolOfSetting(command.Setting{Name: command.SettingLockPause, Value: restore.LockPauseRecord(command.LockPause{Length: length}).Value}); got != want {
+			t.Errorf("a pause of %v needs protocol version %d, want %d", length, got, want)
 		}
 	}
 }
@@ -56,7 +56,7 @@ func TestRecovery_PassesALostAdvance(t *testing.T) {
 			}
 			inOneEntry(t, s, func(b *Batch) {
 				for _, m := range b.Members() {
-					m.Level = command.LevelFleets
+					m.Level = command.ProtocolFleets
 					b.SetMember(m)
 				}
 			})

@@ -317,7 +317,7 @@ func (s *State) Close() error {
 	s.watches.WakeAll()
 	s.running.Wait()
 	if s.readOnly {
-		return s.retireWithin(s.current.Load().file, retireLimit)
+		return s.closeWithin(s.current.Load().file, viewsLimit)
 	}
 
 	if s.transfers.receiving.TryLock() { // otherwise ReceiveTransfer cleans up
@@ -333,7 +333,7 @@ func (s *State) Close() error {
 	err := s.flushOnce()
 	s.flushing.Lock() // wait for a running swap
 	defer s.flushing.Unlock()
-	err = cmp.Or(err, s.retireWithin(s.current.Load().file, retireLimit))
+	err = cmp.Or(err, s.closeWithin(s.current.Load().file, viewsLimit))
 	err = cmp.Or(err, s.marker.Close(err == nil))
 
 	if errors.Is(err, command.ErrCorrupt) {
@@ -348,16 +348,16 @@ func (s *State) Close() error {
 	return nil
 }
 
-// retireLimit is how long Close waits for open views.
-const retireLimit = 15 * time.Second
+// viewsLimit is how long Close waits for open views.
+const viewsLimit = 15 * time.Second
 
-// retireWithin closes the file after its last view is closed. If a view stays open beyond limit,
+// closeWithin closes the file after its last view is closed. If a view stays open beyond limit,
 // the file stays mapped, because unmapping it under a reader would crash the process.
-func (s *State) retireWithin(f *statefile.File, limit time.Duration) error {
+func (s *State) closeWithin(f *statefile.File, limit time.Duration) error {
 	done := make(chan error, 1)
 	go func() {
-		err := f.Retire()
-		s.transfers.retiring.Wait()
+		err := f.CloseWhenUnused()
+		s.transfers.closing.Wait()
 		done <- err
 	}()
 	select {

@@ -36,7 +36,7 @@ func (b *Batch) AdvanceRevision(after uint64) (ok bool, err error) {
 		return false, err
 	}
 	earlier := command.DecodeLockPause(rec.Value, b.Cluster().ID)
-	// This is rule 1 of recovery.PauseFor. It is repeated here because all versions must apply the command alike.
+	// All versions must apply the command alike, so this pause is timed. The leader has made the earlier one indefinite.
 	pause := earlier.Next(b.meta.Stamp)
 	pause.Length = max(pause.Length, command.MinLockPause) // the cluster's first sessions may have been lost
 	if err := b.Scan(SpaceSessions, "", func(rec command.Record) bool {

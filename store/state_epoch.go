@@ -30,9 +30,7 @@ func (b *Batch) epochJump(e epochs.EpochStart) uint64 {
 	}
 	_, saved := b.Stamp()
 	floor := max(e.After, b.meta.Outages.RecoveryFloor(b.Revision(), saved, e.Fork.At))
-	if b.s.Level() < command.LevelFleets { // an older seed passes only one range for an epoch that it has missed
-		rank = 0
-	} else if floor > b.Revision()+advanceGap {
+	if floor > b.Revision()+advanceGap {
 		lift = ((floor-b.Revision())/schema.EpochSpan + 1) * schema.EpochSpan // whole spans keep the learners' ranges apart
 	}
 	return lift + schema.EpochGap*(schema.EpochRanges*(e.Fork.Epoch-b.Cluster().Epoch-1)+rank%schema.EpochRanges+1)
@@ -70,7 +68,7 @@ func (s *State) beginEpoch(e epochs.EpochStart) error {
 	// that has it.
 	b.Compact(b.floor)
 	b.enterEpoch(f, voter)
-	if err := b.pauseLocks(e.PauseLocks); err != nil { // the old home site may have granted locks that this state lacks
+	if err := b.pauseLocks(); err != nil { // the old home site may have granted locks that this state lacks
 		return err
 	}
 	b.replaceVoters(b.meta.Configuration(), e.Voter)

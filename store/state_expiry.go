@@ -23,7 +23,7 @@ func (b *Batch) SetExpiring(key string, value []byte, flags uint64, ttl time.Dur
 	}
 	hadTTL := rec.TTL != 0
 	rec.Value, rec.Flags, rec.TTL = value, flags, ttl
-	if !b.HasUsedLevel(command.LevelFleets) || len(b.pending()) > 0 || b.meta.Wall == 0 { // see impliedExpiry
+	if !b.HasUsedProtocol(command.ProtocolFleets) || len(b.pending()) > 0 || b.meta.Wall == 0 { // see impliedExpiry
 		b.Put(rec)
 		return b.Renew(key, ttl)
 	}
@@ -49,7 +49,7 @@ func (b *Batch) SetExpiring(key string, value []byte, flags uint64, ttl time.Dur
 // Renew sets the deadline of key, whose record must have a TTL, to the given time from now.
 func (b *Batch) Renew(key string, ttl time.Duration) error {
 	old, next := b.expiryOf(key), expiry{deadline: b.meta.Stamp + command.Stamp(ttl), wall: b.meta.Wall + int64(ttl)}
-	early := b.HasUsedLevel(command.LevelFleets) && old.deadline > b.meta.Stamp
+	early := b.HasUsedProtocol(command.ProtocolFleets) && old.deadline > b.meta.Stamp
 	next.queued = next.deadline
 	if early {
 		next.queued = earlyTime(key, next.deadline, ttl)
@@ -113,7 +113,7 @@ func (b *Batch) Expires(key string) (time.Time, error) {
 // carryDeadline keeps or deletes the deadline of key after a write that does not start a TTL. l is the
 // key's previous change.
 func (b *Batch) carryDeadline(key string, l located, keep bool) {
-	cannotHaveTTL := b.meta.Level < command.LevelExpiry || (l.change == nil && !l.stored.HasMore)
+	cannotHaveTTL := b.meta.Protocol < command.ProtocolExpiry || (l.change == nil && !l.stored.HasMore)
 	if cannotHaveTTL || (keep && l.at.K != 0) {
 		return
 	}
@@ -195,7 +195,7 @@ func (v *View) addExpiry(rec *command.Record, cache *statefile.ReadCache, read f
 // Deadlines calls fn for each key that has a TTL, with the time at which it is queued, earliest first,
 // until fn returns false. That time is never after the key's deadline.
 func (s *State) Deadlines(fn func(command.Deadline) bool) error {
-	if s.current.Load().meta.Level < command.LevelExpiry {
+	if s.current.Load().meta.Protocol < command.ProtocolExpiry {
 		return nil
 	}
 	v, err := s.view()

@@ -20,7 +20,7 @@ import (
 // means nothing to another cluster, so snapshot files do not have them. A restore queues each key
 // at the time 0 and without the first record, and the leader then starts its TTL.
 //
-// Once the cluster has used command.LevelFleets, two rules let most puts change only the key itself:
+// Once the cluster has used command.ProtocolFleets, two rules let most puts change only the key itself:
 //
 //   - The first record is omitted if the TTL started with the key's last change, and that change is
 //     the first of its revision. Its schema.Header then has the time.
@@ -114,7 +114,7 @@ func (o *overlay) readExpiry(name string, l located) (expiry, error) {
 // impliedExpiryAt is like expiryAt, for a key that has no record under spaceExpiry.
 func (o *overlay) impliedExpiryAt(m *schema.Meta, key string, l located) (expiry, error) {
 	switch {
-	case m.Level < command.LevelFleets || l.at.K != 0:
+	case m.Protocol < command.ProtocolFleets || l.at.K != 0:
 		return expiry{}, nil
 	case l.change != nil:
 		return impliedExpiry(l.change), nil

@@ -2,12 +2,8 @@ package store
 
 import (
 	"bytes"
-	"crypto/sha256"
-	"errors"
-	"io"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -16,7 +12,6 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
-	"github.com/holdfast-db/holdfast/store/internal/storetest"
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
@@ -91,23 +86,4 @@ func TestFormat_OfSnapshotFilesAndRestoredStates(t *testing.T) {
 	check("with a fleet setting and a TTL", snapfile.FleetsFormat, schema.FleetsFormat)
 	deleteKey(t, from, policyKey)
 	check("with only a TTL left", snapfile.ExpiryFormat, schema.ExpiryFormat)
-}
-
-func TestSpoolRestore_RejectsFleetSettingsWhileAMemberIsOlder(t *testing.T) {
-	from := someState(t)
-	putKey(t, from, policyKey, perSitePolicy)
-	current := snapshotOf(t, from)
-	// An older build writes format 1 when it makes a snapshot file from a journal.
-	older := storetest.WithState(t, current, strings.Replace(storetest.Unpack(t, current)[1][1], `"Format":3`, `"Format":1`, 1))
-	for level, want := range map[uint32]error{command.LevelFleets - 1: command.ErrCommandLevel, command.LevelFleets: nil} {
-		s := openTestState(t, StateConfig{})
-		inOneEntry(t, s, func(b *Batch) { b.SetMember(command.Member{ID: "n1", Name: "n1", Level: level}) })
-		for name, snapshot := range map[string][]byte{"format 3": current, "format 1": older} {
-			err := s.SpoolRestore(t.Context(), bytes.NewReader(snapshot), func() error { return nil },
-				func(io.Reader, func() [sha256.Size]byte, command.SessionLocks) error { return nil })
-			if !errors.Is(err, want) {
-				t.Errorf("%s at level %d: got %v, want %v", name, level, err, want)
-			}
-		}
-	}
 }

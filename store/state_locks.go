@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/recovery"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 	"github.com/holdfast-db/holdfast/store/restore"
@@ -76,21 +75,17 @@ func (v *View) RetainedLocks(prefix string, fn func(key, session string) bool) (
 	})
 }
 
-// pauseLocks starts a command.LockPause. It does so even without sessions, because the first ones may have been lost.
-func (b *Batch) pauseLocks(indefinite bool) error {
-	v, err := b.s.view()
-	if err != nil {
-		return err
-	}
-	p, err := restore.LockPause(v)
-	required, _, _ := command.ReadJournalRequirements(v) // an invalid setting must not prevent a promotion
-	p.Await(required)
-	v.Close()
-	recovery.PauseFor(recovery.Evidence{Strict: indefinite}).AddTo(&p)
+// pauseLocks pauses all locks until an operator ends the pause. It does so even without sessions, because the first
+// ones may have been lost.
+func (b *Batch) pauseLocks() error {
+	rec, _, err := b.Get(schema.LockPauseKey)
 	if err != nil {
 		return err
 	}
 	now, _ := b.Stamp()
-	p.Until, p.ExpireThrough, p.Jumped = now+command.Stamp(p.Length), b.Revision(), now
+	earlier := command.DecodeLockPause(rec.Value, b.Cluster().ID)
+	p := earlier.Next(now)
+	p.WithholdAll()
+	p.ExpireThrough, p.Jumped = b.Revision(), now
 	return b.Set(schema.LockPauseKey, bytesutil.MustJSON(p), 0)
 }

@@ -12,17 +12,11 @@ import (
 	"github.com/holdfast-db/holdfast/store/restore"
 )
 
-func TestBeginEpoch_PausesLocks(t *testing.T) {
-	for ttl, want := range map[string]time.Duration{"": command.MinLockPause, "10s": command.MinLockPause, "60s": 65 * time.Second, "24h": 24*time.Hour + 5*time.Second} {
-		s, _ := promotable(t)
-		if ttl != "" {
-			inOneEntry(t, s, func(b *Batch) { b.SetSession(&command.Session{ID: "s", TTL: ttl, LockDelay: 5 * time.Second}) })
-		}
-		beginEpoch(t, s)
-		now, _ := s.Stamp()
-		if l, err := s.LockState(); err != nil || max(time.Duration(l.Pause.Until-now), 0) != want {
-			t.Errorf("TTL %q: the pause at %d is %+v, %v", ttl, now, l.Pause, err)
-		}
+func TestBeginEpoch_PausesLocksAlthoughTheDataHasNoSessions(t *testing.T) {
+	s, _ := promotable(t)
+	beginEpoch(t, s)
+	if l, err := s.LockState(); err != nil || l.Pause.End("k") < command.Never {
+		t.Errorf("the pause is %+v, %v", l.Pause, err)
 	}
 }
 
@@ -44,14 +38,31 @@ func TestSetAside_MarksEphemeralKeys(t *testing.T) {
 	}
 }
 
-func TestPastLocks_AssumesTheWorstOfAnInvalidRecord(t *testing.T) {
-	var past restore.PastLocks
-	past.Observe(&command.Record{Key: schema.LockPauseKey, Value: []byte("{")})
-	for _, p := range []command.LockPause{past.Pause, command.DecodeLockPause([]byte("{"), "c")} {
-		if p.Length <= command.MaxLockPause || p.Longest != command.MaxLockPause {
-			t.Errorf("the pause is %+v", p)
-		}
+func TestDecodeLockPause_AssumesTheWorstOfAnInvalidRecord(t *testing.T) {
+	if p := command.DecodeLockPause([]byte("{"), "c"); p.End("k") < command.Never {
+		t.Errorf("the pause is %+v", p)
 	}
+}
+
+// Nodes of protocol version 10 apply the same entry, so the record must not change.
+func TestAdvanceRevision_KeepsTheFieldsOfATimedPause(t *testing.T) {
+	s, _ := promotable(t)
+	inOneEntry(t, s, func(b *Batch) {
+		earlier := command.LockPause{Cluster: b.Cluster().ID, Longest: time.Hour, Review: 7, Awaited: []string{"vault"}}
+		if err := b.Set(schema.LockPauseKey, restore.LockPauseRecord(earlier).Value, 0); err != nil {
+			t.Error(err)
+		}
+	})
+	inOneEntry(t, s, func(b *Batch) {
+		if ok, err := b.AdvanceRevision(0); !ok || err != nil {
+			t.Errorf("the jump has failed: %v", err)
+		}
+		rec, _, err := b.Get(schema.LockPauseKey)
+		p := command.DecodeLockPause(rec.Value, "")
+		if err != nil || p.Length != time.Hour || p.Longest != time.Hour || p.Recent != time.Hour || p.Review != 7 || len(p.Awaited) != 1 {
+			t.Errorf("the pause is %+v, %v", p, err)
+		}
+	})
 }
 
 func TestAdvanceRevision_AssumesTheLongestTTLOfAnInvalidSession(t *testing.T) {

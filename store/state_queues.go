@@ -25,7 +25,7 @@ const (
 	// SpaceRetained holds the locks that sessions keep although their keys were deleted.
 	SpaceRetained = schema.SystemSpace + "o/"
 	// QueuesUsed names an empty record that exists once the log has had a command that needs
-	// command.LevelQueues.
+	// command.ProtocolQueues.
 	QueuesUsed = schema.SystemSpace + "u/queues"
 )
 

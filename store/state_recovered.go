@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
-// A write that changes nothing normally leaves no trace. After a site promotion or a rollback, such a write may
+// A write that changes nothing normally leaves no trace. After a site promotion or a disk revert, such a write may
 // still contradict a lost one, which holdfast backup journal recover must then not bring back. The state therefore
 // records these writes for epochs.RecoveryPeriod: the first put of each key counts as a change, and a delete
 // that finds no key, or that covers a prefix, leaves a mark.
@@ -60,7 +60,7 @@ func (m deleteMark) andWider() []deleteMark {
 
 // recentRecovery returns the first revision after the last recovery, or 0 unless writes must be recorded.
 func (b *Batch) recentRecovery() uint64 {
-	if len(b.meta.Forks) == 0 || !b.HasUsedLevel(command.LevelFleets) {
+	if len(b.meta.Forks) == 0 || !b.HasUsedProtocol(command.ProtocolFleets) {
 		return 0
 	}
 	last := &b.meta.Forks[len(b.meta.Forks)-1]

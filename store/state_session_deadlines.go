@@ -19,7 +19,7 @@ func (b *Batch) SetSessionDeadline(d command.SessionDeadline) error {
 	if d.At != 0 {
 		return b.Set(spaceSessionDeadlines+d.ID, binary.BigEndian.AppendUint64(nil, uint64(d.At)), b.Cluster().Epoch)
 	}
-	if b.HasUsedLevel(command.LevelFleets) {
+	if b.HasUsedProtocol(command.ProtocolFleets) {
 		b.Delete(spaceSessionDeadlines + d.ID)
 	}
 	return b.err
@@ -37,7 +37,7 @@ func (b *Batch) dropSessionDeadlines() error {
 
 // SessionDeadline returns the stored deadline of a session, or 0 if it has none.
 func (s *State) SessionDeadline(id string) (command.Stamp, error) {
-	if s.current.Load().meta.Level < command.LevelFleets {
+	if s.current.Load().meta.Protocol < command.ProtocolFleets {
 		return 0, nil
 	}
 	v, err := s.view()

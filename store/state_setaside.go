@@ -37,7 +37,7 @@ func (s *State) KeepFile(name string) error {
 	return datadir.KeepReplica(filepath.Join(s.cfg.Dir, datadir.StateFile), name, !s.readOnly)
 }
 
-// Outages returns the latest gaps between terms, in which a rollback may have lost changes.
+// Outages returns the latest gaps between terms, in which a disk revert may have lost changes.
 func (s *State) Outages() command.Outages { return s.current.Load().meta.Outages }
 
 // writeAside writes the retained changes after the given revision.

@@ -64,6 +64,17 @@ func (v *View) Session(id string) (command.Session, error) {
 	return schema.SessionOf(&rec)
 }
 
+// HasSession reports whether the session with the given ID exists and can be read.
+func (s *State) HasSession(id string) bool {
+	v, err := s.view()
+	if err != nil {
+		return false
+	}
+	defer v.Close()
+	exists, err := v.exists(SpaceSessions + id)
+	return exists && err == nil
+}
+
 // Sessions calls fn for each session, in the order of their IDs, until fn returns
 // false.
 func (v *View) Sessions(fn func(command.Session) bool) error {
@@ -172,30 +183,31 @@ func (v *View) exists(key string) (bool, error) {
 	return err == nil, err
 }
 
-// Level returns the lowest protocol version that any member supports, or 0 if there are no members.
-func (s *State) Level() uint32 {
+// Protocol returns the lowest protocol version that any member supports, or 0 if there are no members. A member
+// below command.MinProtocol does not count, because it gets no entries until it is upgraded.
+func (s *State) Protocol() uint32 {
 	members := s.current.Load().members
 	if len(members) == 0 {
 		return 0
 	}
-	level := members[0].Level
+	protocol := members[0].Level
 	for i := range members {
-		level = min(level, members[i].Level)
+		protocol = min(protocol, members[i].Level)
 	}
-	return level
+	return max(protocol, command.MinProtocol)
 }
 
-// LevelUsed returns the protocol version that the state's contents require. That is the level of the
-// first release unless Batch.UseLevel has recorded a higher one, the cluster has used lock queues, or
-// the state has changes with an author or a setting for which levelOfSetting returns a higher level.
-func (s *State) LevelUsed() (uint32, error) {
-	// This fails to compile when command.Level is raised. Add the new level to the table of settings, or a
+// ProtocolUsed returns the protocol version that the state's contents require. That is the version of the
+// first release unless Batch.UseProtocol has recorded a higher one, the cluster has used lock queues, or
+// the state has changes with an author or a setting for which protocolOfSetting returns a higher version.
+func (s *State) ProtocolUsed() (uint32, error) {
+	// This fails to compile when command.Protocol is raised. Add the new protocol version to the table of settings, or a
 	// member could be downgraded to a version that cannot read the state.
-	const _ = uint(command.LevelPurposes - command.Level)
+	const _ = uint(command.ProtocolDeploys - command.Protocol)
 	meta := s.current.Load().meta
-	used := max(meta.Level, command.LevelFirstRelease)
+	used := max(meta.Protocol, command.ProtocolFirstRelease)
 	if meta.Authored {
-		used = max(used, command.LevelTokens)
+		used = max(used, command.ProtocolTokens)
 	}
 	v, err := s.view()
 	if err != nil {
@@ -205,18 +217,18 @@ func (s *State) LevelUsed() (uint32, error) {
 	if queues, err := v.exists(QueuesUsed); err != nil {
 		return 0, err
 	} else if queues {
-		used = max(used, command.LevelQueues)
+		used = max(used, command.ProtocolQueues)
 	}
 	err = v.Settings("", "", func(s command.Setting) bool {
-		used = max(used, levelOfSetting(s))
-		return used < command.Level
+		used = max(used, protocolOfSetting(s))
+		return used < command.Protocol
 	})
 	return used, err
 }
 
-// levelOfSetting returns the lowest protocol version at which members honor a setting.
-func levelOfSetting(s command.Setting) uint32 {
-	return command.RulesOfSetting(s.Name).Level(s.Value)
+// protocolOfSetting returns the lowest protocol version at which members honor a setting.
+func protocolOfSetting(s command.Setting) uint32 {
+	return command.RulesOfSetting(s.Name).Protocol(s.Value)
 }
 
 // SpaceCursors holds each mirror's cursor under the mirror's ID. Cursors are not settings, because

@@ -68,45 +68,45 @@ func TestSystemRecords_AreHiddenFromUsers(t *testing.T) {
 	}
 }
 
-func TestLevelOfSetting_CoversSettingsThatOlderVersionsMishandle(t *testing.T) {
+func TestProtocolOfSetting_CoversSettingsThatOlderVersionsMishandle(t *testing.T) {
 	for _, c := range []struct {
 		name, value string
 		want        uint32
 	}{
-		{command.SettingsOfEdges + "a", `{"Name":"a"}`, command.LevelEdges},
-		{command.SettingsOfSitePolicies + "a", `{"Prefixes":["a/"]}`, command.LevelEdges},
-		{command.SettingsOfSitePolicies + "a", `{"WritePrefixes":["a/"]}`, command.LevelSites},
-		{command.SettingsOfSitePolicies + "a", "", command.LevelSites},
+		{command.SettingsOfEdges + "a", `{"Name":"a"}`, command.ProtocolEdges},
+		{command.SettingsOfSitePolicies + "a", `{"Prefixes":["a/"]}`, command.ProtocolEdges},
+		{command.SettingsOfSitePolicies + "a", `{"WritePrefixes":["a/"]}`, command.ProtocolSites},
+		{command.SettingsOfSitePolicies + "a", "", command.ProtocolSites},
 		{command.SettingBackup, "{}", 3},
 		{command.SettingBackup, "", 2},
 		{command.SettingTLS, command.TLSRequired, 3},
 		{command.SettingTLS, command.TLSOptional, 2},
 		{command.SettingAutopilot, "{}", 2},
 	} {
-		if got := levelOfSetting(command.Setting{Name: c.name, Value: []byte(c.value)}); got != c.want {
-			t.Errorf("%s = %s: level %d, want %d", c.name, c.value, got, c.want)
+		if got := protocolOfSetting(command.Setting{Name: c.name, Value: []byte(c.value)}); got != c.want {
+			t.Errorf("%s = %s: protocol version %d, want %d", c.name, c.value, got, c.want)
 		}
 	}
 }
 
-func TestLevelOfSetting_CoversLabelsAndPlaceholders(t *testing.T) {
+func TestProtocolOfSetting_CoversLabelsAndPlaceholders(t *testing.T) {
 	for _, c := range []struct {
 		name, value string
 		want        uint32
 	}{
-		{"sites/labels/shop-1", `{}`, command.LevelFleets},
-		{"sites/policy/ring=canary", `{"Site":"ring=canary","ReadOnly":true}`, command.LevelFleets},
-		{"acl/token/x", `{"Root":"{site}/","PerSite":true}`, command.LevelFleets},
-		{"acl/token/x", `{"Root":"{site}/"}`, command.LevelTokens},
-		{"acl/token/x", `{"Sites":["shop-*"],"BySelector":true}`, command.LevelFleets},
-		{"acl/token/x", `{"Sites":["shop-*"]}`, command.LevelTokens},
-		{"acl/auth/method/x", `{"TokenScope":"site"}`, command.LevelFleets},
-		{"acl/auth/method/x", `{"Name":"x"}`, command.LevelLogins},
-		{"quota/{site}/", `{"MaxKeys":1,"PerSite":true}`, command.LevelFleets},
-		{"quota/{site}/", `{"MaxKeys":1}`, command.LevelQuotas},
+		{"sites/labels/shop-1", `{}`, command.ProtocolFleets},
+		{"sites/policy/ring=canary", `{"Site":"ring=canary","ReadOnly":true}`, command.ProtocolFleets},
+		{"acl/token/x", `{"Root":"{site}/","PerSite":true}`, command.ProtocolFleets},
+		{"acl/token/x", `{"Root":"{site}/"}`, command.ProtocolTokens},
+		{"acl/token/x", `{"Sites":["shop-*"],"BySelector":true}`, command.ProtocolFleets},
+		{"acl/token/x", `{"Sites":["shop-*"]}`, command.ProtocolTokens},
+		{"acl/auth/method/x", `{"TokenScope":"site"}`, command.ProtocolFleets},
+		{"acl/auth/method/x", `{"Name":"x"}`, command.ProtocolLogins},
+		{"quota/{site}/", `{"MaxKeys":1,"PerSite":true}`, command.ProtocolFleets},
+		{"quota/{site}/", `{"MaxKeys":1}`, command.ProtocolQuotas},
 	} {
-		if got := levelOfSetting(command.Setting{Name: c.name, Value: []byte(c.value)}); got != c.want {
-			t.Errorf("%s = %s needs level %d, want %d", c.name, c.value, got, c.want)
+		if got := protocolOfSetting(command.Setting{Name: c.name, Value: []byte(c.value)}); got != c.want {
+			t.Errorf("%s = %s needs protocol version %d, want %d", c.name, c.value, got, c.want)
 		}
 	}
 }

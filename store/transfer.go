@@ -45,7 +45,7 @@ type transfers struct {
 
 	rewriting sync.Mutex         // held by rewrite and Backfill
 	past      *statefile.Builder // interrupted backfill; guarded by rewriting
-	retiring  sync.WaitGroup     // replaced files that views still use
+	closing   sync.WaitGroup     // replaced files that views still use
 }
 
 // TransferRequest returns a request for a peer's WriteTransfer. It asks for the data that this state lacks,

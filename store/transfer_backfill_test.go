@@ -599,25 +599,25 @@ func TestRepair_BeforeBackfillFetchesCurrentStateAgain(t *testing.T) {
 
 func TestWriteCopy_SendsOnlyDeltasBeforeBackfill(t *testing.T) {
 	from := stateWithHistory(t, StateConfig{})
-	level := openTestState(t, StateConfig{})
-	syncState(t, from, level)
+	caughtUp := openTestState(t, StateConfig{})
+	syncState(t, from, caughtUp)
 	to := newLearner(t, from, StateConfig{})
 	for i := range 50 {
 		for _, s := range []*State{from, to} {
 			putKey(t, s, fmt.Sprint("large/", i), strings.Repeat("x", 50<<10))
 		}
 	}
-	if st := syncState(t, to, level); st.Kind != command.CopyDelta {
+	if st := syncState(t, to, caughtUp); st.Kind != command.CopyDelta {
 		t.Errorf("it gave %+v", st)
 	}
-	wantSame(t, from, level)
+	wantSame(t, from, caughtUp)
 	var past transfer.Request
-	if err := json.Unmarshal(level.TransferRequest(false), &past); err != nil {
+	if err := json.Unmarshal(caughtUp.TransferRequest(false), &past); err != nil {
 		t.Fatal(err)
 	}
 	past.Resume = &transfer.Resume{Anchor: past.Revision, Lineage: past.Lineage, Past: true}
 	for what, request := range map[string][]byte{
-		"everything": nil, "everything again": level.TransferRequest(true), "the present": openTestState(t, StateConfig{PresentFirst: true}).TransferRequest(false), "the past": bytesutil.MustJSON(past),
+		"everything": nil, "everything again": caughtUp.TransferRequest(true), "the present": openTestState(t, StateConfig{PresentFirst: true}).TransferRequest(false), "the past": bytesutil.MustJSON(past),
 	} {
 		var b bytes.Buffer
 		if err := to.WriteTransfer(t.Context(), request, &b); !errors.Is(err, command.ErrHistoryAway) || b.Len() > 0 {
@@ -698,9 +698,9 @@ func TestBeginEpoch_CompactsHistoryThatWasNotBackfilled(t *testing.T) {
 		t.Error(err)
 	}
 	wantNoCorruption(t, to)
-	level := openTestState(t, StateConfig{})
-	syncState(t, to, level) // as a new voter would
-	if x, y := allPointers(t, to), allPointers(t, level); x != y {
+	caughtUp := openTestState(t, StateConfig{})
+	syncState(t, to, caughtUp) // as a new voter would
+	if x, y := allPointers(t, to), allPointers(t, caughtUp); x != y {
 		t.Errorf("keys differ:\n%s\n%s", x, y)
 	}
 }

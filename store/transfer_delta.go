@@ -452,7 +452,7 @@ func (s *State) putDelta(ver *stateVersion, sp *spool, own revisionMark, state *
 	s.setAhead(true, max(now.Buried, min(m.Buried, now.Revision)))
 	err := s.writeDelta(ver.file, sp, own, state, m)
 	if err != nil && s.Err() == nil && !s.isClosed() { // otherwise the next start rolls it back
-		if terr := pages.Guard(func() error { return ver.file.RollBack(*now) }); terr != nil {
+		if terr := pages.Guard(func() error { return ver.file.DiscardAfter(*now) }); terr != nil {
 			return s.failWith(fmt.Errorf("roll back incremental state transfer: %w", terr))
 		}
 		s.setAhead(false, now.Buried)

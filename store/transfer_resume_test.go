@@ -131,13 +131,13 @@ func TestTransfer_DoesNotMixHistoriesWhenItResumes(t *testing.T) {
 		"put":    func(t *testing.T, s *State) { putKey(t, s, "large3", "lost!") },
 		"delete": func(t *testing.T, s *State) { deleteKey(t, s, "large3") },
 	} {
-		t.Run(name+", then another key", func(t *testing.T) { resumeAfterRollback(t, lose, "other") })
-		t.Run(name+", then the same key", func(t *testing.T) { resumeAfterRollback(t, lose, "large3") })
+		t.Run(name+", then another key", func(t *testing.T) { resumeAfterDiscard(t, lose, "other") })
+		t.Run(name+", then the same key", func(t *testing.T) { resumeAfterDiscard(t, lose, "large3") })
 	}
 }
 
-// resumeAfterRollback interrupts a transfer at each page. The sender has then lost a change, and written key instead.
-func resumeAfterRollback(t *testing.T, lose func(*testing.T, *State), key string) {
+// resumeAfterDiscard interrupts a transfer at each page. The sender has then lost a change, and written key instead.
+func resumeAfterDiscard(t *testing.T, lose func(*testing.T, *State), key string) {
 	for _, currentFirst := range []bool{false, true} {
 		for pages := 1; ; pages++ {
 			lost, to := someState(t), openTestState(t, StateConfig{PresentFirst: true})

@@ -315,7 +315,7 @@ func TestSwapCopy_LeavesOpenViewsUnchanged(t *testing.T) {
 	rec, err := to.Get("old")
 	wantValue(t, rec, err, "-")
 	v.Close()
-	to.transfers.retiring.Wait()
+	to.transfers.closing.Wait()
 }
 
 func TestOpenState_DropsStagedTransfer(t *testing.T) {

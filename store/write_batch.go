@@ -219,11 +219,16 @@ func (b *Batch) Scan(prefix, after string, fn func(command.Record) bool) error {
 
 // ScanKeys is like Scan, but does not read values.
 func (b *Batch) ScanKeys(prefix string, fn func(key string) bool) error {
+	return b.ScanRevisions(prefix, "", func(key string, _ uint64) bool { return fn(strings.Clone(key)) })
+}
+
+// ScanRevisions is like View.ScanKeys. Each key is valid only until fn returns.
+func (b *Batch) ScanRevisions(prefix, after string, fn func(key string, modified uint64) bool) error {
 	if b.err != nil {
 		return b.err
 	}
-	return b.fail(b.scan(prefix, skipSystem(prefix, ""), false, func(key string, _ located) (bool, error) {
-		return fn(strings.Clone(key)), nil
+	return b.fail(b.scan(prefix, skipSystem(prefix, after), false, func(key string, l located) (bool, error) {
+		return fn(key, l.at.Rev), nil
 	}))
 }
 
@@ -306,7 +311,7 @@ func (b *Batch) putAt(rec command.Record, l located, ok bool) *schema.Change {
 		b.count(rec.Key, 0, len(rec.Value)-int(l.valueSize()))
 	}
 	if schema.IsFleetSetting(&rec) {
-		b.UseLevel(command.LevelFleets)
+		b.UseProtocol(command.ProtocolFleets)
 	}
 	rec.ModifyRevision, rec.Expires = b.NextRevision(), time.Time{}
 	return b.change(schema.Change{Prev: l.at, Table: schema.TableKV, Rec: rec})
@@ -413,19 +418,21 @@ func countData(m *schema.Meta, key string, keys, bytes int) {
 	}
 }
 
-// UseLevel records that the log has had a command of the given level, so that no member is
+// UseProtocol records that the log has had a command of the given protocol version, so that no member is
 // downgraded to a version that cannot read the log or the state.
-func (b *Batch) UseLevel(level uint32) {
-	if level >= command.LevelExpiry { // State.LevelUsed infers the lower levels from the data
-		b.meta.Level = max(b.meta.Level, level)
+func (b *Batch) UseProtocol(protocol uint32) {
+	if protocol >= command.ProtocolExpiry { // State.ProtocolUsed infers the lower protocol versions from the data
+		b.meta.Protocol = max(b.meta.Protocol, protocol)
 	}
 }
 
-// HasUsedLevel reports whether UseLevel has recorded the given level or a higher one.
-func (b *Batch) HasUsedLevel(level uint32) bool { return b.meta.Level >= level }
+// HasUsedProtocol reports whether UseProtocol has recorded the given protocol version or a higher one.
+func (b *Batch) HasUsedProtocol(protocol uint32) bool { return b.meta.Protocol >= protocol }
 
-// HasUsedLevel is like Batch.HasUsedLevel for the committed state.
-func (s *State) HasUsedLevel(level uint32) bool { return s.current.Load().meta.Level >= level }
+// HasUsedProtocol is like Batch.HasUsedProtocol for the committed state.
+func (s *State) HasUsedProtocol(protocol uint32) bool {
+	return s.current.Load().meta.Protocol >= protocol
+}
 
 // OnceBytes returns the total size of the records under SpaceOnce.
 func (b *Batch) OnceBytes() uint64 { return b.meta.OnceBytes }
@@ -538,6 +545,9 @@ func (b *Batch) change(c schema.Change) *schema.Change {
 // Step returns the resulting revision, which is the revision at which the preceding command was
 // decided.
 func (b *Batch) Step() uint64 {
+	if b.kv && b.HasUsedProtocol(command.ProtocolDeploys) {
+		b.noteDeletes()
+	}
 	clear(b.planned)
 	if len(b.pending()) == 0 || b.err != nil {
 		return b.meta.Revision

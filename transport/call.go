@@ -151,10 +151,10 @@ func (c *caller) link(ctx context.Context) (*callLink, error) {
 	}
 }
 
-// retire stops using the connection l for new calls, which will dial a new connection. l is closed
+// drain stops using the connection l for new calls, which will dial a new connection. l is closed
 // once its last call has finished.
-func (c *caller) retire(l *callLink) {
-	l.retired.Store(true)
+func (c *caller) drain(l *callLink) {
+	l.draining.Store(true)
 	c.live.CompareAndSwap(l, nil)
 }
 
@@ -199,8 +199,8 @@ func (c *caller) dialConn() (*conn, error) {
 // callLink is the client side of a call connection.
 type callLink struct {
 	*link
-	to      destination
-	retired atomic.Bool // replaced by a new link; closes after its last call
+	to       destination
+	draining atomic.Bool // replaced by a new link; closes after its last call
 
 	// Guarded by link.mu:
 	next    uint64
@@ -339,7 +339,7 @@ func (l *callLink) failPending() {
 }
 
 // checkIdle runs at every ping interval. It reports whether no call is waiting. It fails the link with
-// errIdle if the link has been unused for too long, or is retired and has no calls left.
+// errIdle if the link has been unused for too long, or is draining and has no calls left.
 func (l *callLink) checkIdle() (unused bool, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -352,7 +352,7 @@ func (l *callLink) checkIdle() (unused bool, err error) {
 		limit = wanAddrIdle
 	}
 	l.idle += l.t.cfg.PingInterval
-	if l.idle >= limit || l.retired.Load() {
+	if l.idle >= limit || l.draining.Load() {
 		l.err, l.maySent = errIdle, l.base
 		return true, errIdle
 	}
@@ -394,7 +394,7 @@ func (t *Transport) Ask(ctx context.Context, to string, method uint8, req []byte
 				return
 			}
 		}
-		c.retire(l)
+		c.drain(l)
 		var o outcome
 		if o.response, o.err = t.Call(ctx, to, method, req); o.err == nil {
 			cancelFirst()

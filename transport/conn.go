@@ -16,19 +16,15 @@ import (
 // write at a time.
 type conn struct {
 	net.Conn
-	t              *Transport
-	purpose        purpose
-	remote         command.Hello // the peer's identity from the handshake
-	peer           *peer         // nil before the handshake
-	shaper         *wanShaper    // paces bulk writes; nil if the peer is at this site
-	canCompress    bool          // the peer accepts compressed replication
-	canResume      bool          // the peer can continue an interrupted Raft request
-	acceptsProbes  bool          // the peer responds to probes
-	acceptsCommits bool          // the peer accepts commit notices
-	dialed         bool          // this node opened the connection
-	opened         time.Time
-	written        atomic.Uint64 // bytes accepted by the kernel
-	lastRead       atomic.Int64  // when bytes last arrived, in Unix nanoseconds
+	t        *Transport
+	purpose  purpose
+	remote   command.Hello // the peer's identity from the handshake
+	peer     *peer         // nil before the handshake
+	shaper   *wanShaper    // paces bulk writes; nil if the peer is at this site
+	dialed   bool          // this node opened the connection
+	opened   time.Time
+	written  atomic.Uint64 // bytes accepted by the kernel
+	lastRead atomic.Int64  // when bytes last arrived, in Unix nanoseconds
 	// in and out add checksums to the data after the handshake. If one is nil, data in that
 	// direction passes unchanged.
 	in  *recordReader

@@ -5,7 +5,6 @@ import (
 	"context"
 	"io"
 	"net"
-	"regexp"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -139,16 +138,7 @@ func TestCompression_IsSkippedOnLocalNetwork(t *testing.T) {
 // compressed.
 func TestCompression_AppliesToReplicationBetweenSites(t *testing.T) {
 	n1, _, _, b := sites(t, nil, nil)
-	old := start(t, b, testConfig(t, b, at("east", "old")), nil)
 	got := make(chan []byte, 1)
-	consume(old, acknowledge)
-	says := regexp.MustCompile(`"packs":true,"records":true,"sum":"[0-9a-f]{8}"`)
-	b.set("old", newRelay(t, old.Addr(), func(_ bool, b []byte) int {
-		copy(b, says.ReplaceAllFunc(b, func(what []byte) []byte { // simulate a release without compression
-			return append([]byte(`"other":true`), bytes.Repeat([]byte(" "), len(what)-len(`"other":true`))...)
-		}))
-		return len(b)
-	}).addr())
 	value := recordBytes(32 << 10)
 	e2 := start(t, b, testConfig(t, b, at("east", "e2")), nil)
 	consume(e2, func(rpc raft.RPC) {
@@ -157,7 +147,7 @@ func TestCompression_AppliesToReplicationBetweenSites(t *testing.T) {
 		}
 		acknowledge(rpc)
 	})
-	for _, to := range []string{"n2", "e1", "e2", "old"} {
+	for _, to := range []string{"n2", "e1", "e2"} {
 		id := raft.ServerID(to)
 		for _, req := range []*raft.AppendEntriesRequest{heartbeat("n1", 1), replication("n1", 1, 1, value[:100]), replication("n1", 1, 1, value)} {
 			if err := n1.AppendEntries(id, raft.ServerAddress(to), req, new(raft.AppendEntriesResponse)); err != nil {

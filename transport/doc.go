@@ -89,7 +89,7 @@
 //	worker         one per call being handled; up to 64 idle ones are kept
 //	read           one per replication pipeline; reads the responses
 //	announce       one per replication pipeline; sends commit notices
-//	(unnamed)      at most one, while InjectCommit waits for Raft
+//	(unnamed)      at most one, while InjectHeartbeat waits for Raft
 //	keepConnected  one per watch; dials and reads
 //	ping           one per outgoing watch connection
 //	prober         one per monitored link and kind of connection

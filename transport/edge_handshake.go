@@ -40,11 +40,7 @@ func DialEdge(ctx context.Context, nc net.Conn, self command.Hello) (l *EdgeLink
 		return nil, &RefusedError{Peer: theirs.Name, Err: err}
 	}
 	if len(theirs.Refusal) > 0 {
-		reason := decodePeerError(theirs.Hello, theirs.Refusal)
-		if command.ReasonOf(reason) == command.ReasonNoEdges {
-			reason = command.ErrCommandLevel.With("%s runs a version that does not support edges", theirs.Name)
-		}
-		return nil, &RefusedError{Peer: theirs.Name, ByPeer: true, Err: reason}
+		return nil, &RefusedError{Peer: theirs.Name, ByPeer: true, Err: decodePeerError(theirs.Hello, theirs.Refusal)}
 	}
 	l = newEdgeLink(nc, &mine, &theirs, sum, theirs.sum)
 	l.roundTrip = time.Since(began)

@@ -48,14 +48,6 @@ func TestDialEdge_AtAMember(t *testing.T) {
 	}
 }
 
-func TestDialEdge_ExplainsTheRefusalOfAnOldMember(t *testing.T) {
-	b := newAddrBook()
-	_, err := dialAsEdge(t, start(t, b, testConfig(t, b, hello("n1")), nil), edgeHello("till", "shop"))
-	if _, refused := errors.AsType[*RefusedError](err); !refused || !errors.Is(err, command.ErrCommandLevel) || !strings.Contains(err.Error(), "n1 runs a version") {
-		t.Errorf("got %v", err)
-	}
-}
-
 func TestHandshake_EdgeCertificateIsNoMembersCertificate(t *testing.T) {
 	b := newAddrBook()
 	n1 := start(t, b, fakeCredential{credential: command.Credential{Site: "home", Node: "till", Edge: true}}.install(testConfig(t, b, hello("n1"))), nil)

@@ -88,11 +88,11 @@ type EdgeLink struct {
 	cancel  context.CancelCauseFunc
 	running sync.WaitGroup
 
-	mu      sync.Mutex
-	next    uint64               // guarded by mu
-	calls   map[uint64]*edgeCall // guarded by mu
-	retired bool                 // guarded by mu
-	called  chan struct{}        // wakes monitor; capacity 1
+	mu       sync.Mutex
+	next     uint64               // guarded by mu
+	calls    map[uint64]*edgeCall // guarded by mu
+	draining bool                 // guarded by mu
+	called   chan struct{}        // wakes monitor; capacity 1
 }
 
 // edgeCall is a call that is waiting for its response.
@@ -143,12 +143,12 @@ func (l *EdgeLink) Close() {
 	l.running.Wait()
 }
 
-// Retire closes the link as soon as no call is pending, so that changing the upstream does not
+// Drain closes the link as soon as no call is pending, so that changing the upstream does not
 // leave the outcome of a write unknown.
-func (l *EdgeLink) Retire() {
+func (l *EdgeLink) Drain() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.retired = true
+	l.draining = true
 	if len(l.calls) == 0 {
 		l.fail(errEdgeLinkClosed)
 	}
@@ -232,7 +232,7 @@ func (l *EdgeLink) forget(id uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.calls, id)
-	if l.retired && len(l.calls) == 0 {
+	if l.draining && len(l.calls) == 0 {
 		l.fail(errEdgeLinkClosed)
 	}
 }

@@ -306,18 +306,18 @@ func TestEdgeLink_TellsAnUnsentRequestFromAnUnknownOutcome(t *testing.T) {
 	})
 }
 
-func TestEdgeLink_RetireWaitsForPendingCalls(t *testing.T) {
+func TestEdgeLink_DrainWaitsForPendingCalls(t *testing.T) {
 	handle := func(context.Context, uint8, []byte) ([]byte, error) { time.Sleep(time.Second); return nil, nil }
 	withEdgePair(t, false, handle, func(t *testing.T, p edgePair) {
 		pending := later(func() error { _, err := p.Call(t.Context(), 1, nil, 0); return err })
 		synctest.Wait()
-		p.Retire()
+		p.Drain()
 		if err := <-pending; err != nil || p.Err() == nil {
 			t.Errorf("the pending call has returned %v, and the link has ended with %v", err, p.Err())
 		}
 	})
 	withEdgePair(t, false, handle, func(t *testing.T, p edgePair) {
-		p.Retire()
+		p.Drain()
 		if p.Err() == nil {
 			t.Error("an idle link has stayed open")
 		}

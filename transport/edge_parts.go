@@ -22,6 +22,8 @@ const (
 	edgePartSize = 4 << 10
 	// minPartsUnderWay is the number of parts that may be unconfirmed, however slow the link is.
 	minPartsUnderWay = 2
+	// drainInterval is how often a sender that never pauses waits for all confirmations, to measure the round trip again.
+	drainInterval = 10 * time.Second
 )
 
 var errUnsentPartsConfirmed = errors.New("the other node has confirmed data that was not sent")
@@ -59,14 +61,18 @@ func (l *EdgeLink) sendInParts(ctx context.Context, f edgeFrame) (sent bool, err
 // full. Unlike window, it needs no measurements from the kernel, which sees only the path to the first proxy.
 //
 // The round trip counts only once, because it includes the wait behind parts in the opposite direction.
+// Any part can lower it. A route can also become longer, but only a part that has had the link to itself
+// can show that, because any other may have waited in a queue.
 type partWindow struct {
 	turn      chan struct{} // held by the sender that is next, so that senders alternate; capacity 1
 	confirmed chan struct{} // wakes that sender; capacity 1
-	roundTrip minRTT
 
-	mu       sync.Mutex  // guards the fields below
-	underWay []time.Time // when each unconfirmed part was sent
-	recent   []time.Time // when each of the latest parts was confirmed
+	mu        sync.Mutex    // guards the fields below
+	roundTrip time.Duration // 0 until a part has been confirmed
+	underWay  []time.Time   // when each unconfirmed part was sent
+	recent    []time.Time   // when each of the latest parts was confirmed
+	drained   time.Time     // when a part was last sent with no other under way
+	alone     bool          // underWay[0] is that part, and no part of the peer has arrived since
 }
 
 // reserve waits until another part may be sent, and counts it as under way.
@@ -92,13 +98,37 @@ func (w *partWindow) tryReserve() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	now := time.Now()
-	old, _ := slices.BinarySearchFunc(w.recent, now.Add(-w.roundTrip.get()-maxQueueDelay), time.Time.Compare)
+	if len(w.underWay) == 0 {
+		w.drained, w.alone = now, true
+		w.skipPause(now)
+	}
+	old, _ := slices.BinarySearchFunc(w.recent, now.Add(-w.roundTrip-maxQueueDelay), time.Time.Compare)
 	w.recent = w.recent[old:]
-	if len(w.underWay) >= max(len(w.recent), minPartsUnderWay) {
+	if len(w.underWay) >= max(len(w.recent), minPartsUnderWay) || now.Sub(w.drained) > drainInterval {
 		return false
 	}
 	w.underWay = append(w.underWay, now)
 	return true
+}
+
+// skipPause keeps the confirmations from aging during a short pause, so that each of a series of large
+// writes starts with the window that the last one has reached.
+func (w *partWindow) skipPause(now time.Time) {
+	if len(w.recent) == 0 {
+		return
+	}
+	if pause := now.Sub(w.recent[len(w.recent)-1]); pause < speedLifetime {
+		for i, at := range w.recent {
+			w.recent[i] = at.Add(pause)
+		}
+	}
+}
+
+// notePeerPart notes that a part of the peer has arrived, behind which confirmations may have to wait.
+func (w *partWindow) notePeerPart() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.alone = false
 }
 
 // confirm notes that n more parts have arrived.
@@ -110,8 +140,10 @@ func (w *partWindow) confirm(n uint64) error {
 	}
 	now := time.Now()
 	for _, sent := range w.underWay[:n] {
-		w.roundTrip.note(now, now.Sub(sent))
-		w.recent = append(w.recent, now)
+		if took := now.Sub(sent); w.alone || w.roundTrip == 0 || took < w.roundTrip {
+			w.roundTrip = took
+		}
+		w.recent, w.alone = append(w.recent, now), false
 	}
 	w.underWay = w.underWay[n:]
 	wake.TrySend(w.confirmed, struct{}{})
@@ -133,6 +165,7 @@ func (r *edgeReader) assemble(f *edgeFrame) (complete bool, err error) {
 			return false, errTooLarge
 		}
 		r.parts[f.id] = append(r.parts[f.id], f.body...)
+		r.l.window.notePeerPart()
 		r.l.confirmPart()
 		return false, nil
 	case edgeDiscard:

@@ -79,6 +79,109 @@ func TestPartWindow_GrowsOnALinkWithALongRoundTrip(t *testing.T) {
 	})
 }
 
+// route is a link in virtual time, through which a partWindow sends.
+type route struct {
+	partWindow
+	latency, perPart time.Duration // the round trip of an empty link, and the time to transmit a part
+	free             time.Time     // when the last part has been transmitted
+	due              []time.Time   // when each confirmation arrives
+	longest          time.Duration // the longest wait of a part in the link's queue
+}
+
+// send sends the parts as fast as the window allows, and leaves the last ones unconfirmed.
+func (r *route) send(parts int) {
+	for ; parts > 0; parts-- {
+		for !r.tryReserve() {
+			r.awaitConfirmation()
+		}
+		queue := max(time.Until(r.free), 0)
+		r.longest, r.free = max(r.longest, queue), time.Now().Add(queue+r.perPart)
+		r.due = append(r.due, r.free.Add(r.latency))
+	}
+}
+
+func (r *route) awaitConfirmation() {
+	<-time.After(time.Until(r.due[0]))
+	r.due = r.due[1:]
+	_ = r.confirm(1) // a part is under way
+}
+
+// write sends the parts, and returns the number of round trips until all are confirmed.
+func (r *route) write(parts int) int {
+	began := time.Now()
+	r.send(parts)
+	for len(r.due) > 0 {
+		r.awaitConfirmation()
+	}
+	return int(time.Since(began) / r.latency)
+}
+
+func TestPartWindow_FollowsARouteThatHasBecomeLonger(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := route{latency: 100 * time.Millisecond, perPart: time.Millisecond}
+		before := r.write(50)
+		<-time.After(time.Minute)
+		r.latency = 350 * time.Millisecond
+		if after := r.write(50); after > before+1 {
+			t.Errorf("a write took %d round trips, and takes %d on the longer route", before, after)
+		}
+	})
+}
+
+func TestPartWindow_FollowsARouteThatBecomesLongerDuringAWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := route{latency: 50 * time.Millisecond, perPart: 10 * time.Millisecond}
+		r.send(500)
+		r.latency = 600 * time.Millisecond
+		const parts = 4000
+		if took := time.Duration(r.write(parts)) * r.latency; took > 2*parts*r.perPart {
+			t.Errorf("the rest of the write took %v, and the link needs %v", took, parts*r.perPart)
+		}
+	})
+}
+
+func TestPartWindow_OutlastsOnlyAShortPause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := route{latency: 100 * time.Millisecond, perPart: 100 * time.Microsecond}
+		first := r.write(50)
+		<-time.After(time.Second)
+		second := r.write(50)
+		<-time.After(time.Minute)
+		if third := r.write(50); second > 2 || third != first {
+			t.Errorf("the writes took %d, %d and %d round trips", first, second, third)
+		}
+	})
+}
+
+func TestPartWindow_KeepsTheQueueOfASlowLinkShort(t *testing.T) {
+	for _, perPart := range []time.Duration{10 * time.Millisecond, 250 * time.Millisecond, time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			r := route{latency: 100 * time.Millisecond, perPart: perPart}
+			for range 20 {
+				r.write(2000)
+				<-time.After(time.Second)
+			}
+			if r.longest > r.latency+maxQueueDelay+perPart {
+				t.Errorf("a part that takes %v has waited for %v", perPart, r.longest)
+			}
+		})
+	}
+}
+
+func TestPartWindow_DoesNotTakeThePeersQueueForALongerRoute(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := route{latency: 100 * time.Millisecond}
+		r.write(1)
+		r.latency = time.Second
+		r.send(1)
+		r.notePeerPart()
+		r.awaitConfirmation()
+		if r.roundTrip != 100*time.Millisecond {
+			t.Errorf("the round trip has become %v", r.roundTrip)
+		}
+	})
+}
+
 func TestEdgeLink_AnAbandonedUploadIsNotServed(t *testing.T) {
 	var served atomic.Int32
 	handle := func(_ context.Context, _ uint8, req []byte) ([]byte, error) { served.Add(1); return req, nil }
@@ -95,8 +198,8 @@ func TestEdgeLink_AnAbandonedUploadIsNotServed(t *testing.T) {
 
 func TestEdgeLink_SendsWholeFramesToAnEarlierRelease(t *testing.T) {
 	withWrappedEdgePair(t, false, true, func(nc net.Conn) net.Conn { return nc }, echoEdge, func(t *testing.T, p edgePair) {
-		if err := p.echo(t.Context(), incompressible(100_000)); err != nil || p.window.roundTrip.get() != 0 {
-			t.Errorf("the call has returned %v, and parts took %v", err, p.window.roundTrip.get())
+		if err := p.echo(t.Context(), incompressible(100_000)); err != nil || !p.window.drained.IsZero() {
+			t.Errorf("the call has returned %v, and a part was sent at %v", err, p.window.drained)
 		}
 	})
 }

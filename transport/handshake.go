@@ -176,6 +176,21 @@ func checkPeer(self, peer command.Hello, p purpose) error {
 	return nil
 }
 
+// checkMember asks the node whether it accepts the peer. One that seems too old gets no data, but may
+// still make calls, with which a node that has been upgraded updates its record.
+func (t *Transport) checkMember(peer command.Hello, p purpose) error {
+	err := t.cfg.Node.Check(peer)
+	if err != nil || (p != purposeRaft && p != purposeTransfer) {
+		return err
+	}
+	if err = t.cfg.Node.CheckProtocol(peer); err != nil {
+		if _, told := t.logged.LoadOrStore(err.Error(), true); !told {
+			t.log.Error("refused a member", "error", err)
+		}
+	}
+	return err
+}
+
 // greeting returns this node's handshake message.
 func (t *Transport) greeting(want string, encrypted bool) greeting {
 	return greeting{Hello: t.hello(), Forks: t.cfg.Node.Forks(), Want: want, Packs: true, Records: !encrypted}
@@ -194,7 +209,7 @@ func (t *Transport) checkForks(mine, theirs *greeting) error {
 				err := fmt.Errorf("according to %s, %s is the home site of epoch %d, but according to %s it is %s: two sites were promoted independently; stop one of them and rejoin its nodes",
 					mine.Name, a.Site, a.Epoch, theirs.Name, b.Site)
 				t.noteCompetingHome(command.Rival{Node: theirs.Name, Revision: max(theirs.Revision, b.Begins), Home: b.Site, Promoted: b.At})
-				if _, told := t.loggedForks.LoadOrStore(b.Site+b.At.String(), true); !told {
+				if _, told := t.logged.LoadOrStore(b.Site+b.At.String(), true); !told {
 					t.log.Error("found a second home site", "error", err,
 						a.Site, describeDivergence(mine.Hello, a), b.Site, describeDivergence(theirs.Hello, b))
 				}
@@ -274,7 +289,7 @@ func (t *Transport) acceptHandshake(c *conn, theirs greeting) (err error) {
 		err = checkPeer(mine.Hello, theirs.Hello, p)
 	}
 	if err == nil {
-		err = t.cfg.Node.Check(theirs.Hello)
+		err = t.checkMember(theirs.Hello, p)
 	}
 	if err != nil {
 		mine.Refusal = command.EncodeError(err)
@@ -378,8 +393,7 @@ func (t *Transport) dialHandshake(c *conn, want, addr string, newestEpoch bool) 
 	if err != nil {
 		return command.Hello{}, err
 	}
-	c.remote, c.canCompress, c.canResume = theirs.Hello, theirs.Packs, theirs.Resumes
-	c.acceptsProbes, c.acceptsCommits = theirs.Probe, theirs.Commits
+	c.remote = theirs.Hello
 
 	name := want
 	if name == "" {
@@ -403,7 +417,7 @@ func (t *Transport) dialHandshake(c *conn, want, addr string, newestEpoch bool) 
 	case errors.Is(own, command.ErrStaleEpoch):
 		return command.Hello{}, &RefusedError{Peer: name, Err: own}
 	case errors.Is(own, errNotJoined):
-		// The peer rejects the connection too. Older versions do so with command.ErrWrongCluster.
+		// The peer rejects the connection too.
 		return command.Hello{}, &RefusedError{Peer: name, ByPeer: true, Err: own}
 	case len(theirs.Refusal) > 0:
 		reason := decodePeerError(theirs.Hello, theirs.Refusal)
@@ -415,7 +429,7 @@ func (t *Transport) dialHandshake(c *conn, want, addr string, newestEpoch bool) 
 	case own == nil && p == purposeRaft && theirs.MayOnlyLearn && t.cfg.Node.Votes(theirs.ID):
 		own = learnerCertificateError(theirs.Hello) // Raft would count its responses as a voter's
 	case own == nil:
-		own = t.cfg.Node.Check(theirs.Hello)
+		own = t.checkMember(theirs.Hello, p)
 	}
 	if own != nil {
 		return command.Hello{}, &RefusedError{Peer: name, Err: own}

@@ -338,6 +338,7 @@ type nopNode struct{ Self command.Hello }
 
 func (s nopNode) Hello() command.Hello                      { return s.Self }
 func (nopNode) Resolve(string) (addr string, ok bool)       { return "", false }
+func (nopNode) CheckProtocol(command.Hello) error           { return nil }
 func (nopNode) Check(command.Hello) error                   { return nil }
 func (nopNode) Forks() []epochs.Fork                        { return nil }
 func (nopNode) Newer([]epochs.Fork)                         {}

@@ -21,6 +21,8 @@ type Node interface {
 	// connection, after the transport has checked the server ID, cluster ID and epoch. The peer
 	// receives the error with its code.
 	Check(peer command.Hello) error
+	// CheckProtocol returns an error if the peer is a member that is too old to get or send data. It runs after Check.
+	CheckProtocol(peer command.Hello) error
 	// Forks returns the promotions of a site to home site that this node knows of. Each one began a
 	// new epoch, which this node may not have entered yet. The list is sent in every handshake.
 	Forks() []epochs.Fork

@@ -3,7 +3,6 @@ package transport
 import (
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -32,8 +31,6 @@ const (
 	// peer, up to this limit.
 	maxProbe = 128 << 10
 )
-
-var errNoProbes = errors.New("the peer runs a version that does not support probes")
 
 // padding returns bytes that a compressing tunnel cannot shrink.
 var padding = sync.OnceValue(func() []byte {

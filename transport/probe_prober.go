@@ -121,9 +121,7 @@ func (p *prober) probe(ctx context.Context, peer *peer) (peerproto.LinkState, er
 	if p.conn != nil {
 		return p.step(ctx, peer, probeMessage{size: p.size}, peerproto.LinkSendFails)
 	}
-	if err := p.dial(ctx, peer); errors.Is(err, errNoProbes) {
-		return peerproto.LinkUnknown, nil
-	} else if err != nil {
+	if err := p.dial(ctx, peer); err != nil {
 		return peerproto.LinkUnreachable, err
 	}
 	state, err := p.step(ctx, peer, probeMessage{}, peerproto.LinkUnreachable)
@@ -147,10 +145,6 @@ func (p *prober) dial(ctx context.Context, peer *peer) (err error) {
 			err = context.Cause(ctx)
 		}
 		return err
-	}
-	if !p.conn.acceptsProbes {
-		p.closeConn()
-		return errNoProbes
 	}
 	return nil
 }
@@ -206,7 +200,7 @@ func withRunningTimeout(ctx context.Context, d time.Duration) (context.Context, 
 	return ctx, func() { cancel(nil) }
 }
 
-// dropSilent closes or retires the Raft and call connections to a peer on which nothing has arrived
+// dropSilent closes or drains the Raft and call connections to a peer on which nothing has arrived
 // since probes began to fail. It is called once a new connection works. The old connections may be
 // dead, for example because a firewall has lost its state, and each would otherwise have to time
 // out.
@@ -216,7 +210,7 @@ func (t *Transport) dropSilent(p *peer, since time.Time) {
 	for _, bulk := range []bool{false, true} {
 		c := t.caller(destination{id: p.id, bulk: bulk})
 		if l := c.live.Load(); l != nil && silent(l.conn) {
-			c.retire(l)
+			c.drain(l)
 		}
 	}
 }

@@ -3,7 +3,6 @@ package transport
 import (
 	"bytes"
 	"errors"
-	"net"
 	"reflect"
 	"sync/atomic"
 	"testing"
@@ -45,33 +44,6 @@ func TestProbeMessage_RejectsExcessivePadding(t *testing.T) {
 	}
 	if _, err := readProbe(&wire); !errors.Is(err, errMessage) {
 		t.Errorf("got %v, want %v", err, errMessage)
-	}
-}
-
-// An older release accepts a probe connection as an ordinary connection, and does not confirm the
-// probe flag.
-func TestProber_ReportsUnknownForPeerWithoutProbes(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	go func() {
-		c, err := l.Accept()
-		if err != nil {
-			return
-		}
-		defer c.Close()
-		if p, _, err := readGreeting(c); err == nil {
-			_, _ = writeGreeting(c, p, greeting{Hello: hello("old")})
-		}
-	}()
-	bk := newAddrBook()
-	bk.set("old", l.Addr().String())
-	a := start(t, bk, testConfig(t, bk, hello("a")), nil)
-	p := &prober{t: a, to: "old", kind: purposeCall, voter: true, period: testTimeout}
-	if state, err := p.probe(t.Context(), a.peer("old")); state != peerproto.LinkUnknown || err != nil {
-		t.Errorf("the probe gave state %d, %v", state, err)
 	}
 }
 

@@ -453,7 +453,7 @@ func (rc *raftConn) exchange(kind raftKind, args, resp any) error {
 	if err != nil {
 		return err
 	}
-	resumable := rc.canResume && rc.shaper != nil && kind == raftAppend && size-raftHeader >= minResumable
+	resumable := rc.shaper != nil && kind == raftAppend && size-raftHeader >= minResumable
 	if resumable && rc.peer.interrupted.Load() {
 		err = rc.resume(b, size)
 	} else {

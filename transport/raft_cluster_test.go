@@ -128,9 +128,9 @@ func TestTransport_RunsThreeNodeRaftCluster(t *testing.T) {
 				}
 			}
 		}
-		level := func() {
+		awaitCaughtUp := func() {
 			for name, m := range members {
-				eventually(t, name+" is level", func() bool { return len(m.fsm.all()) >= written })
+				eventually(t, name+" is caught up", func() bool { return len(m.fsm.all()) >= written })
 				for i, s := range m.fsm.all()[:written] {
 					if s != fmt.Sprint(i) {
 						t.Fatalf("%s applied %q as number %d", name, s, i)
@@ -139,14 +139,14 @@ func TestTransport_RunsThreeNodeRaftCluster(t *testing.T) {
 			}
 		}
 		write(300)
-		level()
+		awaitCaughtUp()
 
 		old := leader().t.self
 		logs := stop(old)
 		write(100) // the new leader holds replication to the old one
-		level()
+		awaitCaughtUp()
 		run(old, logs)
-		level()
+		awaitCaughtUp()
 
 		target := ""
 		l := leader()
@@ -160,6 +160,6 @@ func TestTransport_RunsThreeNodeRaftCluster(t *testing.T) {
 		}
 		eventually(t, target+" leads", func() bool { return members[target].r.State() == raft.Leader })
 		write(100)
-		level()
+		awaitCaughtUp()
 	})
 }

@@ -51,7 +51,7 @@ func (p *pipeline) announce() {
 // told so. The caller holds p.mu.
 func (p *pipeline) announceLocked() error {
 	c := p.t.committed.Load()
-	if c == nil || c.term != p.sent.Term || !p.rc.acceptsCommits {
+	if c == nil || c.term != p.sent.Term {
 		return nil
 	}
 	index := min(c.index, p.sent.PrevLogEntry)

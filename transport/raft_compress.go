@@ -73,7 +73,7 @@ func (p *compressBackoff) record(shrank bool) {
 // shouldCompress reports whether to try compressing a request with these entries.
 func (rc *raftConn) shouldCompress(entries []*raft.Log) bool {
 	p := rc.peer
-	if !rc.canCompress || rc.shaper == nil || p.minRTT.below(lanRoundTrip) || p.rate.fast() {
+	if rc.shaper == nil || p.minRTT.below(lanRoundTrip) || p.rate.fast() {
 		return false
 	}
 	size := 0

@@ -6,9 +6,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// InjectCommit passes the local Raft the commit notice that the leader of term would send for its entry
-// at index. It does not block, and does nothing while an earlier notice is waiting for Raft.
-func (t *Transport) InjectCommit(leaderID string, term, index uint64) {
+// injectEmpty passes the local Raft a request without entries or indexes from the leader of term, which
+// is a heartbeat. It does not block, and does nothing while an earlier one is waiting for Raft.
+func (t *Transport) injectEmpty(leaderID string, term uint64) {
 	if t.injecting.Swap(true) {
 		return
 	}
@@ -17,9 +17,6 @@ func (t *Transport) InjectCommit(leaderID string, term, index uint64) {
 		ctx, cancel := context.WithTimeout(t.ctx, t.cfg.Timeout) // a Raft instance that is shutting down never responds
 		defer cancel()
 		req := &raft.AppendEntriesRequest{RPCHeader: headerOf(leaderID), Term: term}
-		if index > 0 {
-			req.PrevLogEntry, req.PrevLogTerm, req.LeaderCommitIndex = index, term, index
-		}
 		_ = t.injectRequest(ctx, req) // the leader's next request has the same effect
 	})
 }

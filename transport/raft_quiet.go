@@ -82,7 +82,7 @@ func (t *Transport) InjectHeartbeat(leaderID string, term uint64) {
 	q.mu.Lock()
 	q.until = time.Now().Add(t.cfg.PingInterval) // on this side, only the next ping depends on it
 	q.mu.Unlock()
-	t.InjectCommit(leaderID, term, 0) // a heartbeat is an empty request without indexes
+	t.injectEmpty(leaderID, term)
 }
 
 // delayHeartbeat blocks until a heartbeat to p is due. It returns early if this node stops leading,

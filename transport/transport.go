@@ -53,10 +53,10 @@ type Transport struct {
 	transferLimit *rate.Limiter // enforces Config.CopyRate; nil if unlimited
 	transfers     transferCounters
 
-	loggedForks sync.Map // conflicting forks already logged, by site and time
-	searches    sync.Map // of *originalSearch, by ID and incarnation
-	competing   atomic.Pointer[competingHome]
-	foreign     foreignNodes
+	logged    sync.Map // the conflicting forks and outdated members that are already logged
+	searches  sync.Map // of *originalSearch, by ID and incarnation
+	competing atomic.Pointer[competingHome]
+	foreign   foreignNodes
 
 	ctx   context.Context // canceled by Close
 	stop  context.CancelFunc
@@ -83,7 +83,7 @@ type Transport struct {
 	untilDurable atomic.Pointer[func(index uint64, gone <-chan struct{}) bool]
 	entries      atomic.Pointer[raft.LogStore] // see ReadEntriesFrom
 	arriving     atomic.Pointer[arrival]       // the latest large request from another site, until it is complete
-	injecting    atomic.Bool                   // a request from InjectCommit is waiting for Raft
+	injecting    atomic.Bool                   // a request from InjectHeartbeat is waiting for Raft
 	committed    atomic.Pointer[logPosition]   // see AnnounceCommit
 	commits      wake.Signal                   // notified when committed changes
 	lead         leadership

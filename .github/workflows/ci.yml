@@ -25,7 +25,7 @@ jobs:
       - uses: actions/setup-go@v6
         with:
           # go-version-file would install exactly the patch that go.mod names, which is only a minimum.
-          go-version: "1.26"
+          go-version: "1.27"
           check-latest: true
       # Root is needed for network namespaces, FUSE and installing packages.
       - name: Run .ci/run

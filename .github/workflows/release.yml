@@ -21,7 +21,7 @@ jobs:
           TAG: ${{ github.ref_name }}
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           check-latest: true
           cache: false # a release uses nothing that another run has built
       - run: make release

@@ -385,7 +385,7 @@ func TestHTTP_RejectsMalformedRequests(t *testing.T) {
 
 	const large = 2<<20 + 1
 	head := func(line string, fields ...string) string {
-		return line + " HTTP/1.1\r\nHost: n\r\nConnection: close\r\n" + strings.Join(append(fields, "\r\n"), "\r\n")
+		return line + " HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n" + strings.Join(append(fields, "\r\n"), "\r\n")
 	}
 	body := func(line, body string) string {
 		return head(line, fmt.Sprintf("Content-Length: %d", len(body))) + body
@@ -413,7 +413,7 @@ func TestHTTP_RejectsMalformedRequests(t *testing.T) {
 		{head("PUT /v1/kv/x", "Transfer-Encoding: gzip"), 501, ""},
 		{head("PUT /v1/kv/%zz", "Content-Length: 0"), 400, ""},
 		{head("GET /v1/kv/x", "X-Long: "+strings.Repeat("x", 100<<10)), 431, ""},
-		{head("CONNECT example.org:80"), 404, "Invalid path"},
+		{head("CONNECT localhost:80"), 404, "Invalid path"},
 		{head("BREW /v1/kv/x"), 405, "method BREW not allowed"},
 		{head("PRI *"), 404, "Invalid path"},
 		// The node drains bodies that are too large, so that the sender receives the error.
@@ -485,7 +485,7 @@ func TestHTTP_StalledClientsDoNotBlockOthers(t *testing.T) {
 			}
 			defer conn.Close()
 			open = append(open, conn)
-			request := "PUT /v1/kv/never HTTP/1.1\r\nHost: n\r\nContent-Length: 524288\r\n"
+			request := "PUT /v1/kv/never HTTP/1.1\r\nHost: localhost\r\nContent-Length: 524288\r\n"
 			if i%2 == 0 {
 				request += "\r\nbegun"
 			}

@@ -58,18 +58,18 @@ func TestCLI_RestoresKeepTTLs(t *testing.T) {
 	export := c.FileWith("export", run(0, "kv export"))
 	run(0, "kv put app/k 2 --journaled vault --wait 1m")
 	stopJournal()
-	run(0, "journal forget vault") // or each restore would wait for it
-	text := c.FileWith("text", run(0, "journal print --json "+dir+"/journal", "2h0m0s"))
-	run(0, "journal write "+dir+"/rewritten "+text)
+	run(0, "backup journal forget vault --allow weaken-backup") // or each restore would wait for it
+	text := c.FileWith("text", run(0, "backup journal print --json "+dir+"/journal", "2h0m0s"))
+	run(0, "backup journal write "+dir+"/rewritten "+text)
 
 	for _, way := range [][2]string{
 		{"undo app/ --yes --force --since " + then + " --from " + dir + "/journal", `"2" TTL 2h0m0s`},
 		{"undo app/ --yes --force --to " + then},
-		{"kv import " + export},
+		{"kv import --allow lifetime " + export},
 		{"restore --yes --prefix app/ --from " + dir + "/snapshot"},
 		{"restore --yes --at " + then + " --from " + dir + "/journal"},
-		{"restore --yes --at " + then + " --from " + dir + "/rewritten"},
-		{"snapshot restore " + dir + "/snapshot"},
+		{"restore --yes --allow mismatch --at " + then + " --from " + dir + "/rewritten"},
+		{"snapshot restore --yes " + dir + "/snapshot"},
 	} {
 		run(0, "kv put app/k 2")
 		run(0, way[0], way[1])
@@ -88,7 +88,7 @@ func TestUpgrade_RestoredSamplesStartTheirTTLs(t *testing.T) {
 			t.Parallel()
 			c := harness.NewCluster(t, harness.Voters[:1])
 			n := c.Nodes[0]
-			c.Expect(n, true, "restored", "restore", "--from", "../testdata/"+sample, "--data-dir", n.Data, "--node", n.Name, "--site", n.Site)
+			c.Expect(n, true, "restored", "restore", "--from", "../testdata/"+sample, "--data-dir", n.Data, "--node", n.Name, "--site", n.Site, "--allow", "overwrite")
 			began := time.Now()
 			c.Start(n)
 			c.WaitReady(n)

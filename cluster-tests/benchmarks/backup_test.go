@@ -47,8 +47,8 @@ func putFor(t *testing.T, api *client.Client, writers int, d time.Duration, opts
 			for value := make([]byte, 256); time.Since(began) < d; {
 				_, _ = rand.Read(value)
 				sent := time.Now()
-				if _, meta, err := api.Put(t.Context(), fmt.Sprint(w, "/", value[0]%32), value, opts...); err != nil || meta.AwaitTimeout {
-					t.Errorf("%+v, %v", meta, err)
+				if _, _, err := api.Put(t.Context(), fmt.Sprint(w, "/", value[0]%32), value, opts...); err != nil {
+					t.Error(err)
 					return
 				}
 				took[w] = append(took[w], time.Since(sent).Seconds()*1000)
@@ -122,7 +122,7 @@ func measureRestore(t *testing.T, keys, size int) {
 	}
 	for range 3 {
 		timed(&disk, "dd", "if=/dev/zero", "of="+data, "bs=1000000", fmt.Sprint("count=", int(mb)), "conv=fsync")
-		timed(&verify, c.Bin, "journal", "verify", journal)
+		timed(&verify, c.Bin, "backup", "journal", "verify", journal)
 		memory = max(memory, int64(toDir(&direct, journal).Maxrss))
 		timed(&toFile, c.Bin, "restore", "--from", journal, "-o", file)
 		toDir(&directFromFile, file)

@@ -22,7 +22,6 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/agent"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/feature/edges/edge"
 	"github.com/holdfast-db/holdfast/feature/security/pki"
 )
 
@@ -178,11 +177,10 @@ func edgeHost(site int) string { return fmt.Sprintf("127.1.%d.%d", site/250, 1+s
 
 func (f *fleet) edgeConfig(i int, dir string) agent.Config {
 	host, site := edgeHost(i), fmt.Sprint("shop-", i)
-	cfg := agent.Config{
-		Node: site + "-a", Site: site, Role: command.RoleEdge, DataDir: filepath.Join(dir, site), Datacenter: "dc1", Version: "bench",
-		HTTP: host + ":8500", AdvertiseHTTP: host + ":8500", Raft: host + ":8300", AdvertiseRaft: host + ":8300",
-		TLS: agent.TLS{Mode: agent.TLSAuto, Secret: harness.TestSecret}, ScrubPeriod: edge.DefaultVerifyPeriod, LogLevel: hclog.Off,
-	}
+	cfg := agent.DefaultConfig(command.RoleEdge)
+	cfg.Node, cfg.Site, cfg.DataDir, cfg.Version, cfg.LogLevel = site+"-a", site, filepath.Join(dir, site), "bench", hclog.Off
+	cfg.SetAddresses(host+":8500", host+":8300")
+	cfg.TLS = agent.TLS{Mode: agent.TLSAuto, Secret: harness.TestSecret}
 	for _, n := range f.c.Learners() {
 		cfg.Join = append(cfg.Join, n.Raft)
 	}

@@ -106,12 +106,7 @@ func measureEdgeMemory(t *testing.T) {
 	if len(listed) != keys {
 		t.Fatalf("the edge has %d keys", len(listed))
 	}
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", edge.Proc.Pid))
-	c.Must(err)
-	mib := func(field string) float64 {
-		kib, _ := strconv.ParseFloat(string(regexp.MustCompile(field + `:\s*(\d+)`).FindSubmatch(status)[1]), 64)
-		return kib / 1024
-	}
+	mib := memoryOf(c, edge)
 	fmt.Printf("\nan edge with %d keys: %.1f MiB resident, of which %.1f MiB are not mapped files; peak %.1f MiB\n", keys, mib("VmRSS"), mib("RssAnon"), mib("VmHWM"))
 	if mib("RssAnon") > limit>>20 {
 		t.Errorf("the edge uses more than %d MiB of its own memory", limit>>20)
@@ -119,3 +114,13 @@ func measureEdgeMemory(t *testing.T) {
 }
 
 func shopOf(size int) string { return fmt.Sprintf("shop-%02d", size) }
+
+// memoryOf returns a function that gives a field of the node's current /proc status in MiB.
+func memoryOf(c *harness.Cluster, n *harness.Node) func(field string) float64 {
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.Proc.Pid))
+	c.Must(err)
+	return func(field string) float64 {
+		kib, _ := strconv.ParseFloat(string(regexp.MustCompile(field + `:\s*(\d+)`).FindSubmatch(status)[1]), 64)
+		return kib / 1024
+	}
+}

@@ -25,7 +25,7 @@ func TestMeasureFeed(t *testing.T) {
 
 // feedRequest returns the HTTP request that opens a change stream.
 func feedRequest(prefix string) []byte {
-	return fmt.Appendf(nil, "GET /v1/changes/%s?stream HTTP/1.1\r\nHost: h\r\n\r\n", prefix)
+	return fmt.Appendf(nil, "GET /v1/changes/%s?stream HTTP/1.1\r\nHost: localhost\r\n\r\n", prefix)
 }
 
 // measureIdleFeeds measures a node's memory per idle stream.

@@ -45,12 +45,15 @@ func appRound(t *testing.T, round int, products []harness.Product, nats string, 
 	for _, p := range products {
 		switch p.Name {
 		case harness.OwnName:
-			take(p.Name, slices.Concat(etcdLoads, natsLoads), func(t *testing.T) appCluster {
+			start := func(t *testing.T) appCluster {
 				s := p.Start(t)
 				return appCluster{p.Name, s.Addresses(), s.PIDs(), s.Leader, func(cfg appload.Config) (appload.Result, error) {
 					return appload.Run(t.Context(), cfg, dialOwn)
 				}}
-			})
+			}
+			// Each comparison gets a new cluster, because earlier loads would warm it up for longer than the other system's.
+			take(p.Name, etcdLoads, start)
+			take(p.Name, natsLoads, start)
 		case "etcd":
 			take(p.Name, etcdLoads, func(t *testing.T) appCluster {
 				s := p.Start(t).(harness.Etcd)

@@ -24,6 +24,7 @@ var publishedLoads = strings.Join([]string{
 	"^client: writes, the leader, (1|64)$",
 	"^client: (linearizable|stale) reads, .*, 64$",
 	"^client: turns at one lock, a learner",
+	"^client: turns at separate locks, ",
 	"^client: transactions",
 	leaderKilled,
 	followerKilled,
@@ -317,8 +318,11 @@ func (p *peersTurn) prepare(l peersLoad, node int) bench.Config {
 func benchCommand(s *harness.OwnSystem, cfg bench.Config, op bench.Op, address string, w way) *exec.Cmd {
 	cmd := exec.Command(s.Bin, "bench", fmt.Sprint("--client=", w != byHTTP), "--json", "--http-addr", address, "--cpu-of", strings.Join(cfg.CPUOf, ","),
 		"--connections", fmt.Sprint(cfg.Connections), "--mix", op.String(), "--keys", fmt.Sprint(cfg.Keys), "--prefix", cfg.Prefix, "--value-size", fmt.Sprint(cfg.ValueSize),
-		"--txn-ops", fmt.Sprint(cfg.TxnOps), "--watchers", fmt.Sprint(cfg.Watchers), "--watch-by", string(cfg.WatchBy),
+		"--txn-ops", fmt.Sprint(cfg.TxnOps), "--watchers", fmt.Sprint(cfg.Watchers),
 		"--seed", fmt.Sprint(cfg.Seed), "--warm-up", cfg.WarmUp.String(), "--duration", cfg.Duration.String(), "--fill=false")
+	if cfg.WatchBy != "" {
+		cmd.Args = append(cmd.Args, "--watch-by", string(cfg.WatchBy))
+	}
 	if strings.HasPrefix(address, "https://") {
 		cmd.Env = append(os.Environ(), "CONSUL_HTTP_SSL_VERIFY=false")
 	}

@@ -56,7 +56,7 @@ func TestMeasureSend(t *testing.T) {
 			}
 			send := func(sent int) func() command.Job {
 				return func() command.Job {
-					id := strings.TrimSpace(a.ExpectStatus(0, "send app/ --detach --to "+b.WaitLeader().HTTP))
+					id := strings.TrimSpace(a.ExpectStatus(0, "copy send app/ --detach --to "+b.WaitLeader().HTTP))
 					job, err := harness.ClientOf(t, a.Nodes...).FollowJob(t.Context(), id, client.Follow{})
 					if err != nil || job.Counts.Sent != uint64(sent) || job.Counts.Equal != uint64(load.keys-sent) {
 						t.Fatalf("%+v, %v", job.JobProgress, err)
@@ -68,7 +68,7 @@ func TestMeasureSend(t *testing.T) {
 			measure("second send", send(0))
 			b.ExpectStatus(0, "kv put app/000000004000 other")
 			measure("comparison", func() (job command.Job) {
-				_, summary, _ := strings.Cut(a.ExpectStatus(1, "compare --json here "+b.Nodes[0].HTTP, `"Different":1,`), "\n")
+				_, summary, _ := strings.Cut(a.ExpectStatus(1, "copy compare --json here "+b.Nodes[0].HTTP, `"Different":1,`), "\n")
 				a.Must(json.Unmarshal([]byte(summary), &job))
 				return job
 			})

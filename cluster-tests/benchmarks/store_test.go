@@ -173,7 +173,7 @@ func overwrite(keys int) func(connection, i int) []byte {
 
 func overwriteKey(i int) []byte {
 	b := make([]byte, 0, storeValue+128)
-	b = fmt.Appendf(b, "PUT /v1/kv/%s HTTP/1.1\r\nHost: h\r\nContent-Length: %d\r\n\r\n", storeKey(i), storeValue)
+	b = fmt.Appendf(b, "PUT /v1/kv/%s HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n", storeKey(i), storeValue)
 	return appendStoreValue(b, i, versions.Add(1))
 }
 
@@ -252,7 +252,7 @@ func measureRestart(t *testing.T, r *report, keys int) {
 	e1 := c.Node("e1")
 	fill(c, n1, keys)
 	c.Start(e1)
-	c.Wait(5*time.Minute, "e1 is level", func() bool {
+	c.Wait(5*time.Minute, "e1 is caught up", func() bool {
 		a, ok := n1.Status()
 		b, ok2 := e1.Status()
 		return ok && ok2 && a.Applied == b.Applied
@@ -450,7 +450,7 @@ func measureClusterMemory(t *testing.T, r *report, keys int) {
 	writes.Wait()
 	c.WaitInSync(5*time.Minute, leader, e1)
 	if how := c.LastCatchUp(e1); how.Kind != command.CopyFull {
-		t.Fatalf("the learner got level by %+v, not by a full copy: it takes more keys", how)
+		t.Fatalf("the learner caught up by %+v, not by a full copy: it takes more keys", how)
 	}
 	row("a learner takes a full copy under overwrites", "leader", lm)
 	row("a learner takes a full copy under overwrites", "follower", fm)
@@ -473,7 +473,7 @@ func timeToCatchUp(c *harness.Cluster, n, leader *harness.Node) time.Duration {
 		case ok && s.AppliedIndex >= goal.AppliedIndex && s.Applied >= goal.Applied:
 			return time.Since(began)
 		case !n.Running() || time.Since(began) > 10*time.Minute:
-			c.T.Fatalf("%s did not get level\n%s", n, c.StatusTable())
+			c.T.Fatalf("%s did not catch up\n%s", n, c.StatusTable())
 		}
 	}
 }
@@ -501,7 +501,7 @@ func cpuTimeOf(t testing.TB, pid int) time.Duration {
 }
 
 func measureCatchUp(t *testing.T, r *report, keys int) {
-	r.columns("keys", "missed", "level after start, median", "best", "worst", "processor time", "kinds")
+	r.columns("keys", "missed", "caught up after start, median", "best", "worst", "processor time", "kinds")
 	c, leader := startVoters(t, harness.Voters)
 	fill(c, leader, keys)
 	c.WaitInSync(time.Minute)
@@ -550,20 +550,20 @@ func freshCopy(c *harness.Cluster, e, leader *harness.Node) (command.CatchUp, ti
 	took := timeToCatchUp(c, e, leader)
 	s := c.LastCatchUp(e)
 	if s.Kind != command.CopyFull {
-		c.T.Fatalf("%s got level by %+v, not by a full copy", e, s)
+		c.T.Fatalf("%s caught up by %+v, not by a full copy", e, s)
 	}
 	return s, took
 }
 
 func measureCopy(t *testing.T, r *report, keys int) {
-	r.columns("keys", "logical MB", "copy MB", "copied in", "logical MB/s", "level after start", "receiver's processor time", "state file MiB: sender", "receiver")
+	r.columns("keys", "logical MB", "copy MB", "copied in", "logical MB/s", "caught up after start", "receiver's processor time", "state file MiB: sender", "receiver")
 	c, n1 := startVoters(t, harness.AndLearner(harness.LoneVoter), harness.WithFlags(shortLog...))
 	e1 := c.Node("e1")
 	fill(c, n1, keys)
 	truncateLog(c, n1)
 	for range *measureRounds {
-		copied, level := freshCopy(c, e1, n1)
-		r.row(keys, logical(keys)/1e6, float64(copied.Bytes)/1e6, seconds(copied.Seconds), logical(keys)/1e6/copied.Seconds, level, processorTime(c, e1), stateFile(n1), stateFile(e1))
+		copied, caughtUp := freshCopy(c, e1, n1)
+		r.row(keys, logical(keys)/1e6, float64(copied.Bytes)/1e6, seconds(copied.Seconds), logical(keys)/1e6/copied.Seconds, caughtUp, processorTime(c, e1), stateFile(n1), stateFile(e1))
 		c.Stop(e1)
 	}
 }
@@ -609,7 +609,7 @@ func truncateLog(c *harness.Cluster, n *harness.Node) {
 }
 
 func measureDelta(t *testing.T, r *report, keys int) {
-	r.columns("keys", "changed", "kind", "records", "bytes", "seconds", "level after start", "of the bytes", "times faster")
+	r.columns("keys", "changed", "kind", "records", "bytes", "seconds", "caught up after start", "of the bytes", "times faster")
 	c, n1 := startVoters(t, harness.AndLearner(harness.LoneVoter), harness.WithFlags(shortLog...))
 	e1 := c.Node("e1")
 	fill(c, n1, keys)

@@ -76,7 +76,7 @@ func txnRequest(n uint64, verb func(i int) string) []byte {
 		body.WriteString("}}")
 	}
 	body.WriteByte(']')
-	return append(fmt.Appendf(nil, "PUT /v1/txn HTTP/1.1\r\nHost: h\r\nContent-Length: %d\r\n\r\n", body.Len()), body.Bytes()...)
+	return append(fmt.Appendf(nil, "PUT /v1/txn HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n", body.Len()), body.Bytes()...)
 }
 
 // measureHandOver passes a lock back and forth between clients of two nodes, and returns the sorted

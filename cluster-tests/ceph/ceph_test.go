@@ -56,7 +56,7 @@ func testBucket(t *testing.T, s *server, bucket string, forbidDeletes bool) {
 	if !forbidDeletes {
 		c.Wait(2*time.Minute, "merged segments are deleted", func() bool { return s.segments(t, bucket) < *writesFlag })
 	}
-	c.Expect(n, true, "", "journal", "verify", location)
+	c.Expect(n, true, "", "backup", "journal", "verify", location)
 
 	// A second cluster returns to the time before the mistake.
 	other := harness.StartCluster(t, harness.LoneVoter)

@@ -1,22 +1,22 @@
 // Package compat checks that programs written against a release work with the working tree, as
 // docs/reference/compatibility.md promises.
 //
-// The baseline is read from each release's commit, so the checkout needs its history. Only the command
-// tree is stored, in testdata/COMMIT.txt, because listing it takes a build of the release. Routes, error
+// The baseline is read from the last release's commit, so the checkout needs its history. Only the command
+// tree is stored, in testdata/commands.txt, because listing it takes a build of the release. Routes, error
 // codes and metrics come from the reference, which the unit tests keep equal to the code.
 //
-// After a release, append its commit to releases and run:
+// After a release, append its commit to releases.All, empty the list dropped, and run:
 //
 //	go test ./cluster-tests/compat -record
 //
-// That builds the commit, never the working tree, and the earlier releases stay in force. It therefore
-// cannot make a break pass.
+// That builds the commit, never the working tree, so it cannot make a break pass.
 package compat
 
 import (
 	"flag"
 	"os"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -24,50 +24,52 @@ import (
 	"github.com/holdfast-db/holdfast/internal/testutil/releases"
 )
 
-// shipped lists the differences between earlier releases and the last one. They excuse nothing in the
-// comparison with the last release.
-var shipped = []string{
-	// These types gained exported slices or maps, which programs now use. See docs/contributing/unpublished-builds.md.
-	"go Backup: old is comparable, new is not",
-	"go Decision: old is comparable, new is not",
-	"go Edge: old is comparable, new is not",
-	"go Journal: old is comparable, new is not",
-	"go JournalAck: old is comparable, new is not",
-	// The route still accepts this parameter. It never had an effect, and is no longer documented.
-	"route GET /v1/operator/tls query index",
-	"route GET /v1/operator/tls query index is integer",
-	"route GET /v1/operator/tls query index is optional",
+// dropped lists the names that were removed or changed on purpose since the last release. Its manual must not show them.
+var dropped = []string{
+	"EndJobStrictly", "ReleaseMirrorStrictly", "SetBackupStrictly", "SwitchJobStrictly",
+	"(*LockPause).Forget", "(*LockPause).NeedsReview", "(*LockPause).Remember", "(*Witness).AddPause", "LockPauseRemedy",
+	"(*Client).Copies", "JobsWithEnded", "RememberSend", "CopyHistory", "Job.Ended", "Damage", "ErrArchive", "ErrDamaged", "ErrNoMoment",
+	"LacksRoomForPrefixes", "ReasonModeWithoutSend", "ReasonNoSelection", "ReasonTooManyTargets", "ReasonUnknownField",
+	"ReasonUnsupportedCAS", "ReasonUnsupportedDryRun", "ReasonNoEdges", "LevelTraces",
+	"(*Job).WasReleased", "(*Journal).IsMisplaced", "(*SitePolicy).Matches", "SitePolicies.For", "(*Witness).WrittenDuring", "EdgeReport.LacksRoom",
+	"Command.LockPauseReason", "Command.UnheardJournals", "Command.UnheardJournalsRemedy",
 }
+
+// droppedFacts matches the routes, fields and flags that were removed on purpose since the last release.
+var droppedFacts = regexp.MustCompile(`^(route (GET /v1/copies/\S*|POST /v1/ended-jobs|GET /v1/jobs query in|\S+ /v1/(plan/)?jobs.* Ended)|(flag|env) holdfast sites (--|HOLDFAST_)\S+)( |$)`)
 
 var record = flag.Bool("record", false, "write the command tree of the last release to testdata")
 
 const workingTree = "../.."
 
 func TestWorkingTree_KeepsReleasedInterface(t *testing.T) {
-	api := loadAPI(t, workingTree)
+	const commands = "testdata/commands.txt"
+	commit := releases.Last().Commit
+	tree := extract(t, commit)
+	if *record {
+		check(t, os.WriteFile(commands, []byte(strings.Join(commandFacts(t, tree), "\n")+"\n"), 0o644))
+	}
+	released := slices.Concat(sourceFacts(t, tree), lines(readIfExists(t, commands)))
+	for _, kind := range []string{"route", "command", "flag", "env", "error", "exit", "metric"} {
+		if !slices.ContainsFunc(released, func(f string) bool { return strings.HasPrefix(f, kind+" ") }) {
+			t.Errorf("the baseline has no fact of the kind %q; see the package comment", kind)
+		}
+	}
+
 	now := slices.Concat(sourceFacts(t, workingTree), commandFacts(t, workingTree))
-	for i, release := range slices.Backward(releases.All) {
-		commit := release.Commit
-		kept := t.Run(commit, func(t *testing.T) {
-			last := i == len(releases.All)-1
-			tree, file := extract(t, commit), "testdata/"+commit+".txt"
-			if last && *record {
-				check(t, os.WriteFile(file, []byte(strings.Join(commandFacts(t, tree), "\n")+"\n"), 0o644))
-			}
-			released := slices.Concat(sourceFacts(t, tree), lines(readIfExists(t, file)))
-			for _, kind := range []string{"route", "command", "flag", "env", "error", "exit", "metric"} {
-				if last && !slices.ContainsFunc(released, func(f string) bool { return strings.HasPrefix(f, kind+" ") }) {
-					t.Errorf("the baseline has no fact of the kind %q; see the package comment", kind)
-				}
-			}
-			for _, b := range slices.Concat(apiBreaks(loadAPI(t, tree), api), missing(released, now)) {
-				if last || !slices.Contains(shipped, b) {
-					t.Errorf("removed or changed: %s", b)
-				}
-			}
-		})
-		if !kept { // the earlier releases would repeat the list
-			t.Fatal("programs of this release may break; see docs/reference/compatibility.md")
+	for _, b := range slices.Concat(apiBreaks(loadAPI(t, tree), loadAPI(t, workingTree)), missing(released, now)) {
+		// A promoted method is reported as "T.Method, method set of U: removed".
+		names := func(name string) bool { return strings.Contains(b, name+":") || strings.Contains(b, name+",") }
+		if !slices.ContainsFunc(dropped, names) && !droppedFacts.MatchString(b) {
+			t.Errorf("removed or changed: %s", b)
+		}
+	}
+
+	manual := run(t, workingTree, "git", "grep", "-h", "", commit, "--", "README.md", "docs/*.md", "examples", ":!docs/contributing")
+	for _, name := range dropped {
+		word := name[strings.LastIndex(name, ".")+1:]
+		if regexp.MustCompile("[.`]" + word + `\b`).MatchString(manual) {
+			t.Errorf("the manual of the release shows %s, so it must keep working", name)
 		}
 	}
 }
@@ -92,7 +94,7 @@ func run(t *testing.T, dir, name string, args ...string) string {
 	return string(out)
 }
 
-// readIfExists returns the contents of a file, or "" for a file that an early release lacks.
+// readIfExists returns the contents of a file, or "" if there is none.
 func readIfExists(t *testing.T, file string) string {
 	t.Helper()
 	b, err := os.ReadFile(file)

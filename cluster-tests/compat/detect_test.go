@@ -10,7 +10,7 @@ import (
 
 // miniature is a source tree with one of everything.
 var miniature = map[string]string{
-	"go.mod": "module " + module + "\ngo 1.26",
+	"go.mod": "module " + module + "\ngo 1.27",
 	"client/client.go": `package client
 		import "` + module + `/command"
 		type Decision struct{ Allow bool }

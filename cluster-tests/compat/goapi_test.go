@@ -34,7 +34,8 @@ func (i importer) Import(path string) (*types.Package, error) { return i(path), 
 //
 // apidiff compares a type of another package only by name, so it would miss a change to a type behind
 // an alias, and reject a move under a new name. All packages of the module are therefore checked at the
-// address of one types.Package, which makes apidiff treat all of their types as local.
+// address of one types.Package, which makes apidiff treat all of their types as local. This needs the version of
+// x/exp in go.mod: later ones look up each local type by its name, which several packages can share.
 func loadAPI(t *testing.T, tree string) goAPI {
 	api := goAPI{owner: new(types.Package)}
 	loaded := map[string]*types.Package{}

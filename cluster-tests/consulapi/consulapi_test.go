@@ -34,8 +34,8 @@ type exception struct{ failsAt, reason string }
 var exceptions = map[string]exception{
 	"TestAPI_ClientTxn":            {"txn_test.go:105", "it registers a node, a service and checks in the catalog"},
 	"TestAPI_ClientTxnWrite":       {"txn_test.go:513", "its transaction writes a node, a service and a check to the catalog"},
-	"TestAPI_SessionNodeChecks":    {"session_test.go:487", "it expects a session with an unregistered node check to be rejected"},
-	"TestAPI_SessionServiceChecks": {"session_test.go:597", "it expects a session with an unregistered service check to be rejected"},
+	"TestAPI_SessionNodeChecks":    {"session_test.go:541", "it registers a health check of a node"},
+	"TestAPI_SessionServiceChecks": {"session_test.go:623", "it registers a health check of a service"},
 }
 
 // nodePrefix is what Consul's test helper puts before TEST_NODE_ID to form the name of its node.

@@ -46,7 +46,7 @@ func start(t *testing.T, network *simnet.Network, name, site string, role comman
 	logs, err := dir.OpenLogs("boltdb")
 	check(err)
 
-	self := command.Member{ID: id.ID, Name: name, Site: site, Role: role, RaftAddr: name + ":8300", HTTPAddr: name + ":8500", Level: command.Level}
+	self := command.Member{ID: id.ID, Name: name, Site: site, Role: role, RaftAddr: name + ":8300", HTTPAddr: name + ":8500", Level: command.Protocol}
 	process, side := network.AddHost(name, site).Begin(), &peerSide{self: self, dir: dir, logs: logs, state: state}
 	wire, err := transport.Listen(transport.Config{Listen: self.RaftAddr, Listener: process.Listen, Dial: process.Dial, Node: side, Log: log})
 	check(err)
@@ -115,6 +115,7 @@ func (p *peerSide) Resolve(id string) (string, bool) {
 }
 
 func (p *peerSide) Forks() []epochs.Fork                  { return p.state.Forks() }
+func (p *peerSide) CheckProtocol(command.Hello) error     { return nil }
 func (p *peerSide) Votes(id string) bool                  { return p.IsVoter(id) }
 func (p *peerSide) InTerm(term uint64, fn func()) bool    { return p.logs.InTerm(term, fn) }
 func (p *peerSide) EntryTerm(index uint64) (uint64, bool) { return p.logs.EntryTerm(index) }

@@ -14,7 +14,7 @@ import (
 )
 
 // TestComposeEdges starts docker-compose.edges.yml. It checks that the home site cannot connect to
-// the edges of shop-1, and that they follow changes and forward writes nevertheless.
+// the network of shop-1, and that its edges follow changes and forward writes nevertheless.
 func TestComposeEdges(t *testing.T) {
 	if !*composeFlag {
 		long.LeaveTo(t, "make compose-test")

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
@@ -20,10 +21,11 @@ import (
 	"testing"
 	"time"
 
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
@@ -108,7 +110,30 @@ func newKubelet(t *testing.T) *kubelet {
 func (k *kubelet) apply(name, site string, role command.Role) []*harness.Node {
 	pods := k.scale(k.load(name), nil, site, role)
 	k.schedule(pods...)
+	if role == command.RoleVoter {
+		k.admitAnonymous(pods[0])
+	}
 	return pods
+}
+
+// admitAnonymous gets the management token as the chart's notes say, and lets the harness work without a token.
+func (k *kubelet) admitAnonymous(voter *harness.Node) {
+	k.T.Helper()
+	if a, _ := harness.Read(voter, "key", ""); a.Status != http.StatusForbidden {
+		k.T.Fatalf("a new release responds to a read without a token with status %d", a.Status)
+	}
+	run := func(args ...string) string {
+		out, ok := k.exec(voter, append(args, "--http-addr=127.0.0.1:8500")...)
+		if !ok {
+			k.T.Fatalf("%v: %s", args, out)
+		}
+		return out
+	}
+	var token struct{ SecretID string }
+	k.Must(json.Unmarshal([]byte(run("acl", "bootstrap", "--json")), &token))
+	rules := k.WriteFile("all.hcl", `key_prefix "" { policy = "write" } agent_prefix "" { policy = "read" } operator = "write"`)
+	run("acl", "policy", "put", "all", rules, "--token", token.SecretID)
+	run("acl", "token", "update", acl.Anonymous, "--policy", "all", "--allow", "expose", "--token", token.SecretID)
 }
 
 // scale returns the pods that a StatefulSet has in addition to the existing ones. It does not start them.
@@ -116,7 +141,7 @@ func (k *kubelet) scale(set manifest, existing []*harness.Node, site string, rol
 	for i := len(existing); i < set.Spec.Replicas; i++ {
 		pod := fmt.Sprint(set.Metadata.Name, "-", i)
 		root := filepath.Join(k.Dir, pod)
-		n := &harness.Node{Spec: harness.Spec{Name: pod, Site: site, Role: role}, Data: root + "/data", Log: root + ".log"}
+		n := &harness.Node{Name: pod, Site: site, Role: role, Data: root + "/data", Log: root + ".log"}
 		k.Nodes, k.sets[n] = append(k.Nodes, n), set
 		added = append(added, n)
 	}
@@ -327,7 +352,7 @@ func (k *kubelet) runLifecycle() {
 	k.Kill(k.Nodes...)
 	k.schedule(k.Nodes...)
 	after("new addresses for all")
-	members := fmt.Sprintf("examined %d of %[1]d nodes", len(k.Nodes))
+	members := fmt.Sprintf("examined %d of %[1]d members", len(k.Nodes))
 	k.Wait(time.Minute, "doctor has "+members, func() bool {
 		said, _, _ := k.Run(time.Minute, leader, "doctor")
 		return strings.Contains(said, members)
@@ -458,7 +483,7 @@ func testUpgradeToMTLS(t *testing.T) {
 	}
 	k.Wait(time.Minute, "doctor examines all voters", func() bool {
 		out, _ := k.exec(voters[0], "doctor", "--ca-file=/client/ca.crt", "--client-cert=/client/tls.crt", "--client-key=/client/tls.key")
-		return strings.Contains(out, "examined 3 of 3 nodes")
+		return strings.Contains(out, "examined 3 of 3 members")
 	})
 	edges := k.apply("edges-mtls.yaml", "shop-17", command.RoleEdge)
 	k.restrictClients(edges)

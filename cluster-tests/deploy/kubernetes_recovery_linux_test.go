@@ -110,7 +110,7 @@ func (g *guide) kubectl(verb string, args ...string) {
 // runPod runs a single pod to its end, in the directory of the StatefulSet's pod whose claim it mounts.
 func (g *guide) runPod(pod manifest) {
 	owner := strings.TrimPrefix(pod.Spec.Pod.Volumes[0].Claim.Name, "data-")
-	n := &harness.Node{Spec: harness.Spec{Name: owner}, Data: filepath.Join(g.Dir, owner, "data")}
+	n := &harness.Node{Name: owner, Data: filepath.Join(g.Dir, owner, "data")}
 	n.HTTP = "127.0.0.1:8500"
 	g.sets[n] = pod
 	defer delete(g.sets, n)
@@ -148,14 +148,13 @@ func loseHome(t *testing.T) *guide {
 	g.data["holdfast-tls"] = map[string]string{
 		"secret": secret, "join-token": g.Operator("join-token", "--site", "east", "--tls-secret-file", g.WriteFile("secret", secret)),
 	}
-	g.WriteFile("home.yaml", "{advertiseDomain: home.example.org, nodeServices: {enabled: true}, settings: {acl: true}}")
+	g.WriteFile("home.yaml", "{advertiseDomain: home.example.org, nodeServices: {enabled: true}}")
 	g.helm(g.home, "install", "holdfast", "deploy/helm/holdfast", "-f", "home.yaml")
 	var token struct{ SecretID string }
 	g.Must(json.Unmarshal([]byte(g.succeed(g.home.pods[0], "acl", "bootstrap", "--json")), &token))
 	g.token = token.SecretID
-	g.succeed(g.home.pods[0], "operator", "safeguards", "enforce")
 	g.helm(g.east, "install", "holdfast", "deploy/helm/holdfast", "--set", "join={holdfast-home-0.home.example.org:8300}",
-		"--set", "site=east,role=learner,replicas=2,advertiseDomain=east.example.org,nodeServices.enabled=true,settings.acl=true")
+		"--set", "site=east,role=learner,replicas=2,advertiseDomain=east.example.org,nodeServices.enabled=true")
 	g.succeed(g.home.pods[0], "backup", "set", "--to", g.backup)
 	g.succeed(g.home.pods[0], "kv", "put", "before", "the loss", "--journaled", "backup")
 	g.allHave("before")

@@ -294,7 +294,7 @@ var diskFaults = []diskFault{
 			s.w.AwaitWrites(20)
 		}
 	}},
-	{"a wiped disk", "it enters anew, and votes only when it is level", func(s *diskCluster) {
+	{"a wiped disk", "it enters anew, and votes only when it is caught up", func(s *diskCluster) {
 		for range 2 {
 			n := s.anyOf(s.Nodes)
 			s.Kill(n)
@@ -314,7 +314,7 @@ var diskFaults = []diskFault{
 		s.waitSeen(n)
 		former := s.ID(n)
 		s.Kill(n)
-		s.injected(n.Name+" is rolled back", fault.RollBack(n.Data, old))
+		s.injected(n.Name+" is rolled back", fault.Revert(n.Data, old))
 		// A replica serves its old state until a peer notifies it of the rollback.
 		s.noteStateLoss(n)
 		s.Start(n)
@@ -331,7 +331,7 @@ var diskFaults = []diskFault{
 		s.leadUntilSeen(n)
 		former := s.ID(n)
 		refused := s.faultOneOfTwoAt(n, func(n *harness.Node) {
-			s.injected(n.Name+" is rolled back", fault.RollBack(n.Data, old))
+			s.injected(n.Name+" is rolled back", fault.Revert(n.Data, old))
 		})
 		if !refused && s.ID(n) == former {
 			s.T.Errorf("%s takes part with less than it had acknowledged", n)
@@ -552,7 +552,7 @@ var plantedDiskBugs = []plantedDiskBug{
 		s.Split(third)
 		s.w.AwaitWrites(200)
 		s.Kill(leader, n)
-		s.injected(n.Name+" is rolled back", fault.RollBack(n.Data, old))
+		s.injected(n.Name+" is rolled back", fault.Revert(n.Data, old))
 		s.Heal()
 		s.Start(n)
 		s.WaitLeader(n, third)

@@ -25,7 +25,7 @@ type packageRecord struct {
 }
 
 // debianPackages returns the records of this machine's package index, and a file with the same
-// records for `kv import`. It converts them with debian-ndjson, as the guide to the CLI does. It skips the
+// records for `kv import`. It converts them with debian-ndjson. It skips the
 // test if there is no index.
 func debianPackages(t *testing.T) (records []packageRecord, file string) {
 	t.Helper()
@@ -180,8 +180,8 @@ func (job *packageImport) finish() {
 		t.Fatalf("kv import: %v\n%s", err, job.output.String())
 	}
 	job.log(fmt.Sprintf("%d records imported: %s", len(job.records), strings.TrimSpace(job.output.String())))
-	level := c.WaitInSync(2 * time.Minute)
-	job.log(fmt.Sprintf("all nodes at revision %d, lineage %s", level.Applied, level.Lineage))
+	caughtUp := c.WaitInSync(2 * time.Minute)
+	job.log(fmt.Sprintf("all nodes at revision %d, lineage %s", caughtUp.Applied, caughtUp.Lineage))
 	for _, n := range c.Nodes {
 		compareRecords(t, n, job.records)
 		out, errs, err := c.Run(time.Minute, n, "kv", "list", "debian/")

@@ -72,7 +72,7 @@ var scenarios = []harness.Scenario{
 			c.T.Errorf("while cut off e1 went from revision %d, staleness %d ms to revision %d, staleness %d ms", before.Applied, before.Staleness, after.Applied, after.Staleness)
 		}
 		c.Heal()
-		c.Wait(30*time.Second, "e1 is level again", func() bool { s, ok := e1.Status(); return ok && s.Status == "level" && s.Applied > before.Applied })
+		c.Wait(30*time.Second, "e1 is caught up again", func() bool { s, ok := e1.Status(); return ok && s.Status == "level" && s.Applied > before.Applied })
 		w.AwaitReads(e1, 50)
 	}},
 	{Promise: "home cut off from all other sites: both go on with what they may", Disturb: func(c *harness.Cluster, w *harness.Traffic) {

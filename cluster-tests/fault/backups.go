@@ -7,17 +7,17 @@ import (
 
 // Backups is implemented by targets that can roll a member's disk back to a backup.
 type Backups interface {
-	// Backup copies the disk of a stopped member, replacing any earlier backup. RollBackDisk
+	// Backup copies the disk of a stopped member, replacing any earlier backup. RevertDisk
 	// replaces the disk's current contents with that backup.
 	Backup(ctx context.Context, name string) error
-	RollBackDisk(ctx context.Context, name string) error
+	RevertDisk(ctx context.Context, name string) error
 }
 
 var backups = can[Backups]("backups of disks", nil)
 
-// rollBackDisks returns an action that backs up the disks of the selected members, lets the members
+// revertDisks returns an action that backs up the disks of the selected members, lets the members
 // run for half of the remaining time, and then rolls their disks back.
-func rollBackDisks(who selector) func(context.Context, *Scene) error {
+func revertDisks(who selector) func(context.Context, *Scene) error {
 	return func(ctx context.Context, s *Scene) error {
 		t := s.Target.(Backups)
 		names, err := who(ctx, s)
@@ -44,7 +44,7 @@ func rollBackDisks(who selector) func(context.Context, *Scene) error {
 		}
 		for _, name := range names {
 			s.Logf("put the disk of %s back", name)
-			if err := t.RollBackDisk(ctx, name); err != nil {
+			if err := t.RevertDisk(ctx, name); err != nil {
 				return err
 			}
 		}
@@ -55,14 +55,14 @@ func rollBackDisks(who selector) func(context.Context, *Scene) error {
 var backupFaults = []Fault{
 	{
 		Name: "put-back-voter", What: "a voter's disk is rolled back to a backup", Group: "backups", Needs: []*Ability{backups}, Wants: manyVoters(3),
-		MinDuration: 4 * time.Second, MaxDuration: 10 * time.Second, Act: rollBackDisks(oneOf(voter)),
+		MinDuration: 4 * time.Second, MaxDuration: 10 * time.Second, Act: revertDisks(oneOf(voter)),
 	},
 	{
 		Name: "put-back-learner", What: "a learner's disk is rolled back to a backup", Group: "backups", Needs: []*Ability{backups}, Wants: have(learner),
-		MinDuration: 4 * time.Second, MaxDuration: 10 * time.Second, Act: rollBackDisks(oneOf(learner)),
+		MinDuration: 4 * time.Second, MaxDuration: 10 * time.Second, Act: revertDisks(oneOf(learner)),
 	},
 	{
 		Name: "put-back-home", What: "the disks of all voters, but no learners, are rolled back to one backup", Group: "backups", Needs: []*Ability{backups},
-		MinDuration: 4 * time.Second, MaxDuration: 10 * time.Second, Rewinds: true, Act: rollBackDisks(allVoters),
+		MinDuration: 4 * time.Second, MaxDuration: 10 * time.Second, Rewinds: true, Act: revertDisks(allVoters),
 	},
 }

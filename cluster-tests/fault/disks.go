@@ -26,7 +26,7 @@ type Disks interface {
 	// MayHang reports whether the target supports disks that hang.
 	MayHang() bool
 	// DataDir returns the current path of a member's data directory, for use with Flip, Truncate,
-	// Wipe, Save and RollBack.
+	// Wipe, Save and Revert.
 	DataDir(name string) string
 }
 
@@ -265,8 +265,8 @@ func copySparse(from, to string) error {
 	return errors.Join(err, f.Sync(), f.Close())
 }
 
-// RollBack replaces a data directory with a copy made by Save.
-func RollBack(dir, saved string) error {
+// Revert replaces a data directory with a copy made by Save.
+func Revert(dir, saved string) error {
 	if err := os.RemoveAll(dir); err != nil {
 		return err
 	}

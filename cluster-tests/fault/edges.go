@@ -46,7 +46,7 @@ var edgeFaults = []Fault{
 	edgeFault("pause-relay", "the relay is frozen", briefly, 8*time.Second, paused(theRelay)),
 	edgeFault("relay-from-home", "the relay is cut off from all other sites, in one direction or both", time.Second, 10*time.Second, cutRelayFrom(false)),
 	edgeFault("relay-from-siblings", "the relay is cut off from its siblings, in one direction or both", time.Second, 8*time.Second, cutRelayFrom(true)),
-	edgeFault("put-back-relay", "the relay's disk is rolled back to a backup", 4*time.Second, 10*time.Second, rollBackDisks(theRelay)).needing(backups),
+	edgeFault("put-back-relay", "the relay's disk is rolled back to a backup", 4*time.Second, 10*time.Second, revertDisks(theRelay)).needing(backups),
 	edgeFault("lost-relay", "the relay loses its disk", 2*time.Second, 6*time.Second, func(ctx context.Context, s *Scene) error {
 		return s.loseDisk(ctx, s.Target.(Memberships), theRelay)
 	}).needing(memberships),

@@ -185,7 +185,7 @@ func (p *fakeTarget) Backup(ctx context.Context, name string) error {
 	return p.call(ctx, "backup", name)
 }
 
-func (p *fakeTarget) RollBackDisk(ctx context.Context, name string) error {
+func (p *fakeTarget) RevertDisk(ctx context.Context, name string) error {
 	return p.call(ctx, "put back", name)
 }
 

@@ -201,7 +201,7 @@ holdfast acl reset --data-dir "$top/hosts/n1/data"
 HOLDFAST_TOKEN=$(bootstrap | field SecretID)
 holdfast acl token delete $accessor --yes
 eventually holdfast backup status --strict
-holdfast backup off --yes
+holdfast backup off --allow weaken-backup
 holdfast snapshot save after.snap
 check() {
 	for at in $n1 $n2 $n3; do
@@ -236,7 +236,7 @@ check
 holdfast operator lock-pause end --yes
 eventually fails backup_not_resumed holdfast doctor
 holdfast backup set --to /mnt/backups/holdfast/rebuilt
-holdfast backup off --yes
+holdfast backup off --allow weaken-backup
 crash n1 n2 n3
 start n1 n2 n3
 check

@@ -5,7 +5,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -24,7 +23,8 @@ func TestPythonGuide(t *testing.T) {
 		addresses[fmt.Sprint("127.0.0.1:", 8500+httpsOffset+i)] = fmt.Sprint("127.0.0.1:", first+httpsOffset+i)
 	}
 	prelude := fmt.Sprintf("export HOLDFAST_HTTP_PORT=%d HOLDFAST_RAFT_PORT=%d\npython3() { %q \"$@\"; }\n", first, first+nodes, python)
-	followPage(t, pythonGuideAsShell(t), prelude, addresses, "bash", "awk")
+	prelude += fmt.Sprintf("cp -R %q python && cd python && sed -i.old 's/:8605/:%d/' edge.py\n", absolute(t, pythonExamples), first+httpsOffset+5)
+	followPage(t, pythonGuideWithFailures(t), prelude, addresses, "bash", "awk")
 }
 
 // pythonWithLibraries returns an interpreter that has the guide's libraries. The one in PATH may not
@@ -39,28 +39,30 @@ func pythonWithLibraries(t *testing.T) string {
 	return ""
 }
 
-// pythonFile matches a Python block whose first line names its file, and the blank line after it.
-var pythonFile = regexp.MustCompile("(?ms)^```python\n# (\\w+\\.py)\n(.*?)^```\n\n")
+// pythonExamples is the directory of the programs, and of the page that runs them.
+const pythonExamples = "../../examples/python"
 
-// pythonGuideAsShell returns the path of a copy of the guide in which commands save the Python blocks,
-// at the same line numbers. Before it cleans up, the copy also tests the failures that the guide omits.
-func pythonGuideAsShell(t *testing.T) string {
-	page, err := os.ReadFile("../../docs/use/python.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	failures, err := filepath.Abs("testdata/python_guide_failures.py")
+// pythonGuideWithFailures returns the path of a copy of that page, which also tests the failures that the page omits.
+func pythonGuideWithFailures(t *testing.T) string {
+	page, err := os.ReadFile(pythonExamples + "/README.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	steps, cleanup, found := strings.Cut(string(page), "## Clean up\n")
 	if !found {
-		t.Fatal(`the guide has no section "Clean up"`)
+		t.Fatal(`the page has no section "Clean up"`)
 	}
-	steps = pythonFile.ReplaceAllString(steps, "```sh\ncat > $1 <<'EOF'\n${2}EOF\n```\n")
-	steps += fmt.Sprintf("```sh\nPYTHONPATH=. python3 %q 2> failures.log || { cat failures.log; false; }\n```\n", failures)
+	steps += fmt.Sprintf("```sh\nPYTHONPATH=. python3 %q 2> failures.log || { cat failures.log; false; }\n```\n", absolute(t, "testdata/python_guide_failures.py"))
 	path := filepath.Join(t.TempDir(), "python.md")
-	if err := os.WriteFile(path, []byte(steps+cleanup), 0o600); err != nil {
+	if err := os.WriteFile(path, []byte(steps+cleanup+"```sh\ncd .. && rm -r python\n```\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+func absolute(t *testing.T, path string) string {
+	path, err := filepath.Abs(path)
+	if err != nil {
 		t.Fatal(err)
 	}
 	return path

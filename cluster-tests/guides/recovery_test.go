@@ -138,3 +138,28 @@ start n1 n2 n3 e1
 eventually voters 3
 `+g.finish("n1 n2 n3 e1"))
 }
+
+func TestPromotedLearner_FollowsItsNewSecretFileWithoutARestart(t *testing.T) {
+	long.Skip(t)
+	t.Parallel()
+	runInitScript(t, `
+holdfast init --out cluster --voter n1=10.0.0.1
+start n1
+. cluster/admin.env
+eventually holdfast kv put a 1
+holdfast init add --out cluster --learner e1=10.1.0.1 --site east
+start e1
+. cluster/admin.env
+eventually holdfast kv get a --max-stale 1m --http-addr $e1
+crash n1
+eventually holdfast recover --yes
+holdfast init add --out cluster --voter e1=10.1.0.1
+cp -p cluster/e1/* "$top/hosts/e1/"
+
+holdfast operator tls-secret new-secret
+holdfast operator ca --tls-secret-file new-secret > new-ca.pem
+fails certificate holdfast kv get a --http-addr $e1 --ca-file new-ca.pem
+cat new-secret cluster/tls-secret > "$top/hosts/e1/tls-secret"
+eventually holdfast kv get a --http-addr $e1 --ca-file new-ca.pem
+`)
+}

@@ -185,7 +185,7 @@ func runTutorialScript(t *testing.T, dir, script string) error {
 var varyingOutput = regexp.MustCompile(strings.Join([]string{
 	`\d{4}-\d\d-\d\d \d\d:\d\d:\d\d`, // times
 	`\b(\d+m)?\d+(\.\d+)? ?m?s\b`,    // durations
-	`at index \d+`,                   // revisions, which also count changes of membership
+	`at (index|revision) \d+`,        // revisions, which also count changes of membership
 	`Leader n\d \(\S+\)`,             // the winner of an election
 	`n\d n\d-\w+ \S+ \w+ true \d+`,   // a voter's row in list-peers; the order is that of joining
 }, "|"))

@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -221,15 +222,17 @@ func (n *Node) Client(t testing.TB) *client.Client {
 	return c
 }
 
-// Exported returns the output of `kv export` for all keys at a node.
+// Exported returns the output of `kv export` for all keys at a node, without the fields that describe its cluster.
 func Exported(t *testing.T, c *Cluster, n *Node) string {
 	t.Helper()
 	out, errs, err := c.Run(time.Minute, n, "kv", "export", "--consistent")
 	if err != nil {
 		t.Fatalf("export: %v\n%s", err, errs)
 	}
-	return out
+	return clusterFields.ReplaceAllString(out, "")
 }
+
+var clusterFields = regexp.MustCompile(`,"origin":\{[^}]*\}|,"acl_mode":"\w+"`)
 
 // StatusOf sends a request, and returns the status and the body.
 func (c *Cluster) StatusOf(n *Node, method, path, body string) (int, string) {

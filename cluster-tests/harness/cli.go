@@ -30,7 +30,7 @@ func (c *Cluster) Run(within time.Duration, n *Node, args ...string) (stdout, st
 // journal has caught up with the cluster.
 func StartJournal(c *Cluster, n *Node, name string, args ...string) (kill func()) {
 	c.T.Helper()
-	cmd := exec.Command(c.Bin, append([]string{"journal", "--name", name, "--http-addr", n.API().URL}, args...)...)
+	cmd := exec.Command(c.Bin, append([]string{"backup", "journal", "--name", name, "--http-addr", n.API().URL}, args...)...)
 	c.Must(cmd.Start())
 	kill = sync.OnceFunc(func() { _ = cmd.Process.Kill(); _ = cmd.Wait() })
 	c.T.Cleanup(kill)
@@ -40,7 +40,7 @@ func StartJournal(c *Cluster, n *Node, name string, args ...string) (kill func()
 
 func AwaitJournal(c *Cluster, n *Node, name string) {
 	c.T.Helper()
-	c.Wait(2*time.Minute, "journal "+name+" is level", func() bool {
+	c.Wait(2*time.Minute, "journal "+name+" is caught up", func() bool {
 		_, _, h, _ := Call(c.T.Context(), n, http.MethodDelete, "/v1/kv/none?wait=1s&journaled="+name, nil)
 		return h.Get("X-Holdfast-Journaled") == name
 	})

@@ -62,7 +62,7 @@ func (d *ComposeCluster) Wait(within time.Duration, what string, cond func() boo
 func (d *ComposeCluster) WaitInSync(within time.Duration) command.ReplicaStatus {
 	d.T.Helper()
 	var all []command.ReplicaStatus
-	d.Wait(within, "all five nodes are level", func() bool {
+	d.Wait(within, "all five nodes are caught up", func() bool {
 		all = nil
 		for _, n := range d.Nodes {
 			s, ok := n.Status()

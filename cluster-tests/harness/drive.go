@@ -38,11 +38,11 @@ const DialTimeout = 2 * time.Second
 
 // PutRequest returns the raw HTTP request that writes a key.
 func PutRequest(key string, value []byte) []byte {
-	return append(fmt.Appendf(nil, "PUT /v1/kv/%s HTTP/1.1\r\nHost: h\r\nContent-Length: %d\r\n\r\n", key, len(value)), value...)
+	return append(fmt.Appendf(nil, "PUT /v1/kv/%s HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n", key, len(value)), value...)
 }
 
 func GetRequest(key, query string) []byte {
-	return fmt.Appendf(nil, "GET /v1/kv/%s?%s HTTP/1.1\r\nHost: h\r\n\r\n", key, query)
+	return fmt.Appendf(nil, "GET /v1/kv/%s?%s HTTP/1.1\r\nHost: localhost\r\n\r\n", key, query)
 }
 
 func MeasureKey(i int) string { return fmt.Sprintf("bench/%05d", i%MeasureKeys) }

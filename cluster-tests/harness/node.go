@@ -79,7 +79,13 @@ func (c *Cluster) Launch(n *Node) error {
 	if err != nil {
 		return errors.Join(err, log.Close())
 	}
+	if n.ended == nil && n.Role == command.RoleVoter {
+		env = append(env, "HOLDFAST_STRICT=false") // saves the wait for an earlier cluster, at the first start only
+	}
 	cmd.Env = append(os.Environ(), env...)
+	if c.Lab != nil { // Earlier releases would reject the flag, but ignore the variable.
+		cmd.Env = append(cmd.Env, "HOLDFAST_INSECURE=true")
+	}
 	cmd.SysProcAttr = DieWithParent()
 	run := cmd.Start
 	if n.Clock != nil {
@@ -263,5 +269,5 @@ func (c *Cluster) BackUp(n *Node) (putBack func()) {
 	c.Must(fault.Save(n.Data, saved))
 	c.Start(n)
 	c.WaitReady(n)
-	return func() { c.T.Helper(); c.Must(fault.RollBack(n.Data, saved)) }
+	return func() { c.T.Helper(); c.Must(fault.Revert(n.Data, saved)) }
 }

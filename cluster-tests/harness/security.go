@@ -37,7 +37,11 @@ func StartSecuredCluster(t *testing.T) SecuredCluster {
 
 func (c SecuredCluster) As(token string, ok bool, want string, args ...string) string {
 	c.T.Helper()
-	return c.Expect(c.Voter, ok, want, slices.Concat(args, c.https, []string{"--token", token})...)
+	args = slices.Concat(args, c.https)
+	if token != "" {
+		args = append(args, "--token", token)
+	}
+	return c.Expect(c.Voter, ok, want, args...)
 }
 
 func (c SecuredCluster) SecretOf(token string, args ...string) string {

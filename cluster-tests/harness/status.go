@@ -182,7 +182,7 @@ func (c *Cluster) AwaitAck(n *Node, key string, began time.Time, within time.Dur
 // LastCatchUp waits until a node reports how it last caught up, and returns that report.
 func (c *Cluster) LastCatchUp(n *Node) (how command.CatchUp) {
 	c.T.Helper()
-	c.Wait(30*time.Second, fmt.Sprintf("%s says how it got level", n), func() bool {
+	c.Wait(30*time.Second, fmt.Sprintf("%s says how it caught up", n), func() bool {
 		s, ok := n.Status()
 		how = s.LastCatchUp
 		return ok && how.Kind != ""

@@ -271,7 +271,7 @@ func (p *peers) settled(ask func(node int) (member, error)) int {
 	var leader int
 	var last error
 	if !Eventually(time.Minute, func() bool {
-		leaders, level := 0, true
+		leaders, caughtUp := 0, true
 		for i := range all {
 			if all[i], last = ask(i); last != nil {
 				return false
@@ -280,9 +280,9 @@ func (p *peers) settled(ask func(node int) (member, error)) int {
 				leader = i
 				leaders++
 			}
-			level = level && all[i].applied == all[0].applied
+			caughtUp = caughtUp && all[i].applied == all[0].applied
 		}
-		return leaders == 1 && level
+		return leaders == 1 && caughtUp
 	}) {
 		p.t.Fatalf("%s: no leader that all follow: %+v, %v", p.binary, all, last)
 	}

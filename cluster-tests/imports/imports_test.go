@@ -89,7 +89,7 @@ func sources(t *testing.T) map[string][]string {
 		}
 		name := d.Name()
 		if d.IsDir() {
-			hidden := strings.HasPrefix(name, ".") && name != ".."
+			hidden := strings.ContainsAny(name[:1], "._") && name != ".." // as for go; other tests create such directories
 			if hidden || name == "testdata" || name == "bin" || name == "holdfast-dev" {
 				return fs.SkipDir
 			}

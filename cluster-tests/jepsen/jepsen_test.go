@@ -327,7 +327,7 @@ func (r round) run(t, disks *testing.T) {
 	var run *workload.Run
 	var found []workload.Anomaly
 	h := history.New()
-	page := &roundPage{Run: report.Run{Name: fmt.Sprintf("%s, seed %d", r.runtime.name, r.seed), Setup: drawn.String(), Repeat: r.command(), History: h}}
+	page := &roundPage{Name: fmt.Sprintf("%s, seed %d", r.runtime.name, r.seed), Setup: drawn.String(), Repeat: r.command(), History: h}
 	fail := func(err any) {
 		t.Helper()
 		t.Error(err)

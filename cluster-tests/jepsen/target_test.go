@@ -318,14 +318,14 @@ func (c *processTarget) Backup(_ context.Context, name string) error {
 	return fault.Save(c.Named(name)[0].Data, c.backupOf(name))
 }
 
-// RollBackDisk implements fault.Backups.
-func (c *processTarget) RollBackDisk(_ context.Context, name string) error {
+// RevertDisk implements fault.Backups.
+func (c *processTarget) RevertDisk(_ context.Context, name string) error {
 	if c.onStateLoss != nil {
-		// The node will serve its old state until a peer notifies it of the rollback.
+		// The node will serve its old state until a peer notifies it of the revert.
 		c.onStateLoss(name)
 	}
 	data := c.Named(name)[0].Data
-	if err := fault.RollBack(data, c.backupOf(name)); err != nil {
+	if err := fault.Revert(data, c.backupOf(name)); err != nil {
 		return err
 	}
 	// Sync the restored files and directories now, because a power loss may come before the node's

@@ -94,7 +94,7 @@ func TestLearner_StaysPausedAcrossCrash(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.WaitInSync(10 * time.Second)
-	t.Logf("level %v after it was resumed", time.Since(began))
+	t.Logf("caught up %v after it was resumed", time.Since(began))
 	c.Wait(30*time.Second, "the leader sees it", func() bool { r := replicaOf(t, w1, "e1"); return r.Status == "level" && r.Lag.Entries == 0 })
 	load.Check()
 }

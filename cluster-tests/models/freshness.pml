@@ -50,7 +50,7 @@ end:	do
 		atomic { /* localIndex */
 			if :: asked = 0 :: asked = leader fi;
 			arrived = clock; index = commitIndex[asked] }
-		atomic { /* proveLeadership, with a new round or with a lease of any length */
+		atomic { /* proveLeadership, with a new round or, at a leader of protocol 10, with a lease of any length */
 			if
 			:: asked == leader || NO_LEADERSHIP_ROUND -> lastRound[asked] = clock
 			:: reachable(asked != leader && lastRound[asked] && index < commitIndex[1], "a replaced leader uses its lease")

@@ -8,16 +8,19 @@ deadlines pass at any time, with two assumptions: a client stops using an expire
 and needsNoClaim stops being true before its waiter stops being fresh. The key can be deleted at any time, except
 under client 3. Like the Go client, a client that has given up on a request ends its session before it relies on a
 false, and does not lock again with a session whose release it has given up on. A pause of locks can begin and end
-at any time.
+at any time. Client 1 can also give up on a request that creates its session, which is otherwise two steps in a row.
+That request is assumed to arrive while the result of an early Unlock is stored, or never.
 
 Bounds: 1 lock and 3 clients. The numbers of requests, sessions and handovers are unlimited.
 
-code: fsm/lock_queue.go lock lockOrWait startsFresh joinRefusal hasLeft tryLock unlock withdraw advance handOver grant claim holderChanged reservedForQueue
+code: fsm/lock_queue.go lock sessionRefusal lockOrWait startsFresh joinRefusal hasLeft tryLock unlock withdraw advance handOver grant claim holderChanged reservedForQueue
 code: fsm/lock_queue_records.go add first leaveQueues
 code: fsm/lock.go acquire destroySession revokeLock mustWait
 code: fsm/lock_pause.go pauseLeft pauseChanged
 code: fsm/lock_deleted.go protectHolder releaseDeleted revokeRetained
 code: client/lock.go lockWithNewSession abandon unlock
+code: client/lock_begin.go begin settleCreation
+code: node/internal/request/gate_unlock.go rememberIfEarly
 code: http/session_queue_wait.go attempt propose abandon needsNoClaim
 
 variant: NO_CLAIM breaks one_holder
@@ -29,6 +32,7 @@ variant: NOT_RESERVED breaks served_in_order
 variant: NO_DEADLINE breaks queue_can_move
 variant: HANDOVER_IN_PAUSE breaks pause_holds
 variant: NOT_RETAINED breaks one_holder
+variant: NO_EARLY_UNLOCK breaks false_means_not_held
 variant: SESSION_KEPT_AFTER_FALSE breaks false_means_not_held
 variant: SESSION_KEPT_AFTER_RELEASE breaks one_holder
 */
@@ -59,6 +63,7 @@ bool noClaim[4];   /* Result.Queued && needsNoClaim */
 bool wasFresh[4];  /* lockWaiter.fresh */
 bool abandoned[4]; /* the client has given up on a request of this session */
 bool releasing[4]; /* likewise, for a release that keeps the session */
+bool creating[4];  /* likewise, for the request that creates the session, which has yet to be applied */
 #define toldFalse (abandoned[me] && !SESSION_KEPT_AFTER_FALSE -> idle : refused)
 
 inline dropTicket(s) {
@@ -180,7 +185,11 @@ end:	do
 	:: d_step { abandoned[me] -> leave(phase == unclaimed) }
 	:: d_step { client[me] == holding -> releasing[me] = true; client[me] = (SESSION_KEPT_AFTER_RELEASE -> idle : closing) }
 	:: d_step { releasing[me] -> leave(true) }
-	:: d_step { abandoned[me] && client[me] == idle -> leave(true); expired[me] = true; client[me] = refused } /* abandon */
+	:: d_step { me == 1 && expired[me] -> become(idle); abandoned[me] = true; releasing[me] = false; creating[me] = true }
+	:: d_step { creating[me] && !paused ->
+		creating[me] = false; expired[me] = false; lock(false, false); reachable(holder == me, "a delayed request creates the holder") }
+	:: d_step { abandoned[me] && client[me] == idle -> /* abandon */
+		leave(true); expired[me] = true; creating[me] = creating[me] && NO_EARLY_UNLOCK; client[me] = refused }
 
 	/* The client releases the lock or leaves the queue, and either keeps its session or proposes Unlock. */
 	:: d_step { ready || client[me] == holding -> client[me] = idle; leave(true) }
@@ -189,6 +198,6 @@ end:	do
 
 	/* The session expires. Later the client notices that, and creates another. */
 	:: d_step { !expired[me] -> expired[me] = true; delay = (holds(me) && !NO_LOCK_DELAY -> me : delay); leave(true) }
-	:: d_step { expired[me] -> become(idle); expired[me] = false; abandoned[me] = false; releasing[me] = false }
+	:: d_step { expired[me] && !creating[me] -> become(idle); expired[me] = false; abandoned[me] = false; releasing[me] = false }
 	od
 }

@@ -128,11 +128,12 @@ var alertScenarios = []alertScenario{
 		once:   func(w *monitoredCluster) { w.setBackup("volume/backup") }},
 	{name: "the backup's key is lost", fires: []string{"BackupCheckFailed"}, leads: "backup_check_failed backup",
 		once: func(w *monitoredCluster) {
-			said, _, err := w.Run(time.Minute, w.n1, "journal", "keygen", filepath.Join(w.Dir, "key"))
+			said, _, err := w.Run(time.Minute, w.n1, "backup", "journal", "keygen", filepath.Join(w.Dir, "key"))
 			w.Must(err)
-			_, _, err = w.Run(time.Minute, w.n1, "journal", "keygen", filepath.Join(w.Dir, "other"))
+			_, _, err = w.Run(time.Minute, w.n1, "backup", "journal", "keygen", filepath.Join(w.Dir, "other"))
 			w.Must(err)
-			w.setBackup("backup", "--recipient", regexp.MustCompile(`age1\w+`).FindString(said), "--identity-file", filepath.Join(w.Dir, "other"))
+			w.setBackup("backup", "--recipient", regexp.MustCompile(`age1\w+`).FindString(said), "--identity-file", filepath.Join(w.Dir, "other"),
+				"--allow", "weaken-backup")
 		}},
 	{name: "the backup's files are deleted", fires: []string{"CoverageLost"}, leads: "coverage_lost backup",
 		once: func(w *monitoredCluster) {
@@ -144,7 +145,7 @@ var alertScenarios = []alertScenario{
 	{name: "a mirror's target dies", fires: []string{"JobTroubled"},
 		once: func(w *monitoredCluster) {
 			other := harness.StartCluster(w.T, harness.Voters[:1])
-			_, _, err := w.Run(time.Minute, w.n1, "mirror", "", "--to", "http://"+other.Nodes[0].HTTP)
+			_, _, err := w.Run(time.Minute, w.n1, "copy", "mirror", "", "--all", "--to", "http://"+other.Nodes[0].HTTP)
 			w.Must(err)
 			other.Kill(other.Nodes...)
 		},

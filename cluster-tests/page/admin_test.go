@@ -89,7 +89,7 @@ func editToken(c cluster) {
 	if got := c.ask("GET", path, ""); strings.Contains(got, "west") {
 		c.t.Errorf("the token was saved despite the conflict: %s", got)
 	}
-	p.clicks("Save").seesEffect("lock-out").saves("Save")
+	p.saves("Save")
 	for _, want := range append(strings.Split(hidden, ","), `"two\nlines"`, `"10.0.0.0/8"`, `"Sites":["west"]`) {
 		c.answers(path+"?", want)
 	}
@@ -328,7 +328,7 @@ func TestAdmin_EveryView(t *testing.T) {
 	c.ask("PUT", "quotas/billing/", `{"MaxKeys":500,"MaxBytes":65536}`)
 	c.ask("PUT", "site-policies/shop-*", `{"Prefixes":["config/","shops/{site}/"],"WritePrefixes":["shops/{site}/"]}`)
 	c.ask("PUT", "site-policies/west", `{"ReadOnly":true}`)
-	c.background("journal", "--name", "vault", "--to", filepath.Join(c.dir, "journal"))
+	c.background("backup", "journal", "--name", "vault", "--to", filepath.Join(c.dir, "journal"))
 	c.ask("POST", "jobs", `{"ID":"to-staging","Kind":"mirror","From":{"Prefix":"search/"},"To":[{"Prefix":"staging/"}]}`)
 
 	p := c.editor().clicks("Admin").sees("checkout service").inspectsAll("tokens")

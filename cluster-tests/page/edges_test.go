@@ -118,7 +118,7 @@ func TestWebUI_Edges(t *testing.T) {
 	})
 	t.Run("subset changes", func(t *testing.T) {
 		p := c.in(t).at(fed).reader().opens("key/payroll/total").sees("This edge does not hold these keys")
-		c.run("sites", "set", "shop-*", "--prefix", "config/", "--prefix", "payroll/")
+		c.run("sites", "set", "shop-*", "--prefix", "config/", "--prefix", "payroll/", "--allow", "withdraw")
 		p.sees("holds only config/, payroll/", "secret").misses("does not hold", "shops/")
 	})
 	t.Run("cut off", func(t *testing.T) {

@@ -25,10 +25,30 @@ func TestWebUI_EverydayTasks(t *testing.T) {
 		"keyboard and search": keyboardAndSearch, "rights": rights, "locks": locks, "line ends": lineEnds, "mirrored": mirrored,
 		"flags in conflicts": flagsInConflicts, "folder changes before delete": folderChangesBeforeDelete, "export comes back": exportComesBack,
 		"enter is safe": enterIsSafe, "indent and copy": indentAndCopy, "line numbers": lineNumbers, "tree and counts": treeAndCounts,
-		"source changes": sourceChanges, "lifetimes": lifetimes, "copy exposes": copyExposes,
+		"source changes": sourceChanges, "lifetimes": lifetimes, "copy exposes": copyExposes, "types": types, "room for values": roomForValues,
 	} {
 		t.Run(name, func(t *testing.T) { job(c.in(t)) })
 	}
+}
+
+func types(c cluster) {
+	c.put("types/on?flags=72700001", "true", "types/port?flags=72700001", "80", "types/pin?flags=72700000", "42")
+	p := c.editor().opens("key/types/port").sees("Type number").misses("72700001").opens("key/types/pin").sees("Type string")
+	p.opens("edit/types/on").sees("Type: Boolean").types("Value", "nope").clicks("Review and save").sees("from Boolean to string").clicks("Cancel")
+	p.types("Value", "false").clicks("Review and save").sees("+ false").misses("The type changes").clicks("Save").sees("Type Boolean")
+	c.has("types/on", "false")
+	c.answers("kv/types/on?", `"Flags":72700001`)
+}
+
+// roomForValues has one long reason, which must not take the width that the values of all rows need.
+func roomForValues(c cluster) {
+	const key, value = "room/shops/shop-17/checkout/banner", "Free delivery until Sunday"
+	const isWhole = `[...document.querySelectorAll("td:has(code)")].every((td) => td.scrollWidth <= td.clientWidth)`
+	c = c.as(strings.Repeat("release pipeline ", 4), writeAll)
+	c.put(key, value)
+	p := c.reader().opens("changes/room/").sees(value).finds(`![...document.querySelectorAll("th")].some((th) => th.textContent === "Reason")`)
+	c.because(strings.Repeat("winter sale ", 10)).put(key, value+".")
+	p.sees("winter sale").finds(isWhole).step("inspects")
 }
 
 func edit(c cluster) {

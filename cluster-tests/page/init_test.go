@@ -21,7 +21,7 @@ import (
 // initNodes are the nodes of an initCluster, in the order of their own ports.
 var initNodes = []string{"n1", "n2", "n3", "e1", "s1a"}
 
-// initCluster is a cluster from `holdfast init`, with TLS, ACLs and strict mode. Each node is behind
+// initCluster is a cluster from `holdfast init`, with TLS and ACLs. Each node is behind
 // a proxy at its usual address, so that neither the test nor the browser has to trust the CA.
 type initCluster struct {
 	cluster

@@ -68,7 +68,7 @@ func TestEveryView(t *testing.T) {
 
 	p.opens("jobs/").sees("No backup is configured", "No journals", "No jobs")
 	c.run("backup", "set", "--to", filepath.Join(c.dir, "backup"))
-	c.background("journal", "--name", "vault", "--to", filepath.Join(c.dir, "journal"))
+	c.background("backup", "journal", "--name", "vault", "--to", filepath.Join(c.dir, "journal"))
 	c.ask("POST", "jobs", fmt.Sprintf(`{"ID": "to-staging", "Kind": "send", "From": {"Prefix": "shop/"},
 		"To": [{"Addresses": [%q], "Prefix": "staging/", "Credentials": {"Token": %q}}]}`, address("n2"), c.token))
 	p.sees("backup in sync", "vault in sync", "to-staging send done").inspects("jobs")

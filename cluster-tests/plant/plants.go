@@ -36,6 +36,12 @@ var plants = []plant{
 	}
 	return nil
 }`},
+	{"deploy-in-parts", "fsm/deploy.go", `	d, failure, err := draftAll(b, c.Keys.Ops)`, `	for ; planted.Bug("deploy-in-parts") && len(c.Keys.Ops) > 128; c.Keys.Ops = c.Keys.Ops[128:] {
+		if part, _, _ := draftAll(b, c.Keys.Ops[:128]); part != nil && part.apply() == nil {
+			b.Step()
+		}
+	}
+	d, failure, err := draftAll(b, c.Keys.Ops)`},
 	{"fork-after-the-backup", "store/restore/successor.go", `	d.Identity.ClusterID, d.Identity.Epoch = source.Cluster, f.Epoch`, `	if planted.Bug("fork-after-the-backup") {
 		f.Revision, f.Committed = f.Revision+5, f.Committed+5
 	}

@@ -17,14 +17,15 @@ func TestRecovery_RestoresThroughARunningClusterWithTLSAndACLs(t *testing.T) {
 	old, key := dir+"/backup", dir+"/key"
 	admin := lost.SecretOf("", "acl", "bootstrap")
 	reader := lost.SecretOf(admin, "acl", "token", "create", "--description", "dashboards", "--policy", "builtin/global-read-only")
-	public := lost.Expect(lost.Voter, true, "age1", "journal", "keygen", key)
+	public := lost.Expect(lost.Voter, true, "age1", "backup", "journal", "keygen", key)
 	lost.As(admin, true, "which match the cluster", "backup", "set", "--to", old, "--recipient", public, "--identity-file", key, "--wait", "1m")
 	lost.As(admin, true, "", "kv", "put", "app/colour", "green", "--journaled", "backup")
 	lost.Kill(lost.Nodes...)
 
 	c := harness.StartSecuredCluster(t)
-	c.Expect(c.Voter, true, "intact:", "journal", "verify", old, "--identity-file", key)
+	c.Expect(c.Voter, true, "intact:", "backup", "journal", "verify", old, "--identity-file", key)
 	temporary := c.SecretOf("", "acl", "bootstrap")
+	c.As(temporary, true, "", "operator", "tls", "required") // the leader would decide that only after a few seconds
 	c.As(temporary, false, "--rev", "restore", "--from", old, "--identity-file", key, "--at", time.Now().Format(time.RFC3339Nano), "--yes")
 	plan := c.As(temporary, true, "app/colour", "restore", "--from", old, "--identity-file", key, "--dry-run")
 	for _, want := range []string{`create +token \S+ dashboards`, `delete +token`, `all history is discarded`} {
@@ -37,7 +38,7 @@ func TestRecovery_RestoresThroughARunningClusterWithTLSAndACLs(t *testing.T) {
 	c.As(reader, true, "green", "kv", "get", "app/colour")
 	c.As(reader, false, "", "kv", "put", "app/colour", "red")
 
-	c.As(admin, false, "belongs to cluster", "backup", "set", "--to", old, "--recipient", public, "--override")
+	c.As(admin, false, "belongs to cluster", "backup", "set", "--to", old, "--recipient", public, "--allow=weaken-backup")
 	c.As(admin, true, "which match the cluster", "backup", "set", "--to", dir+"/new", "--recipient", public, "--identity-file", key, "--wait", "1m")
 	c.As(admin, true, "", "kv", "put", "app/size", "12", "--journaled", "backup")
 	c.As(admin, true, "saved 2 keys", "restore", "--from", dir+"/new", "--identity-file", key, "-o", dir+"/new.snap")
@@ -74,22 +75,22 @@ func TestRecovery_RecoversJournaledWritesAfterASitePromotion(t *testing.T) {
 	c.Promote(east, "east")
 	c.Expect(east, true, "", "kv", "put", "contested", "new home")
 
-	c.Expect(east, true, "would recover 3 keys; 1 conflict", "journal", "recover", vault, "--dry-run")
+	c.Expect(east, true, "would recover 3 keys; 1 conflict", "backup", "journal", "recover", vault, "--dry-run")
 	harness.StartJournal(c, east, "vault", "--to", vault)
-	c.Expect(east, true, "did not reach the new home", "journal", "verify", vault)
+	c.Expect(east, true, "did not reach the new home", "backup", "journal", "verify", vault)
 	c.ExpectSoon(east, false, "more than one timeline", "undo", "", "--to", lostAt, "--dry-run")
-	c.Expect(east, false, "nothing was changed", "journal", "recover", vault)
-	c.Expect(east, false, "recovered 3 keys; 1 conflict", "journal", "recover", vault, "--yes")
+	c.Expect(east, false, "nothing was changed", "backup", "journal", "recover", vault)
+	c.Expect(east, false, "recovered 3 keys; 1 conflict", "backup", "journal", "recover", vault, "--yes")
 	for key, want := range map[string]string{"changed": "journaled", "created": "journaled", "contested": "new home"} {
 		c.Expect(east, true, want, "kv", "get", key)
 	}
 	c.Expect(east, false, "", "kv", "get", "deleted")
-	c.Expect(east, true, "recovered 1 key; 0 conflicts", "journal", "recover", vault, "--yes", "--force")
+	c.Expect(east, true, "recovered 1 key; 0 conflicts", "backup", "journal", "recover", vault, "--yes", "--force")
 	c.Expect(east, true, "", "kv", "delete", "created")
-	c.Expect(east, false, "deleted since", "journal", "recover", vault, "--yes")
+	c.Expect(east, false, "deleted since", "backup", "journal", "recover", vault, "--yes")
 }
 
-func TestRecovery_FindsWhatARollbackOfDisksHasLost(t *testing.T) {
+func TestRecovery_FindsWhatARevertOfDisksHasLost(t *testing.T) {
 	t.Parallel()
 	c, backup, disk := harness.StartCluster(t, harness.ThreeSites[:1]), t.TempDir(), t.TempDir()
 	n := c.Nodes[0]
@@ -108,7 +109,7 @@ func TestRecovery_FindsWhatARollbackOfDisksHasLost(t *testing.T) {
 	c.Start(n)
 	c.ExpectSoon(n, true, "backup timeline 2", "backup", "status")
 	c.Expect(n, false, "timeline 1", "restore", "--from", backup, "--at", evening, "--yes")
-	c.Expect(n, true, "recovered 2 keys; 0 conflicts", "journal", "recover", backup, "--timeline", "1", "--yes")
+	c.Expect(n, true, "recovered 2 keys; 0 conflicts", "backup", "journal", "recover", backup, "--timeline", "1", "--yes")
 	c.Expect(n, true, "tuesday", "kv", "get", "a")
 }
 
@@ -134,8 +135,8 @@ func TestBackup_ALossOfCoverageStaysUntilItIsAcknowledged(t *testing.T) {
 	c.Expect(n, false, "no such file", "backup", "set", "--to", location+"/not/mounted")
 	c.Expect(n, true, "which match the cluster", "backup", "set", "--to", location, "--wait", "1m")
 	c.Expect(n, false, "would be deleted", "backup", "set", "--keep", "1d")
-	c.Expect(n, true, "1d", "backup", "set", "--keep", "1d", "--override", "--wait", "1m")
-	c.Expect(n, false, "belongs to the cluster's backup", "journal", "--name", "second", "--to", location+"/.")
+	c.Expect(n, true, "1d", "backup", "set", "--keep", "1d", "--allow=weaken-backup", "--wait", "1m")
+	c.Expect(n, false, "belongs to the cluster's backup", "backup", "journal", "--name", "second", "--to", location+"/.")
 	c.Expect(n, true, "", "kv", "put", "a", "1", "--journaled", "backup")
 
 	c.Stop(n)

@@ -25,15 +25,16 @@ func TestRebuild_StopsWhileTheOldClusterHasALeader(t *testing.T) {
 	c.Expect(n, false, "still leads", "kv", "put", "a", "split")
 	c.Expect(n, false, "still leads", "kv", "get", "a", "--stale")
 
-	// A survivor without a quorum does not prevent the rebuild.
+	// Once the operator has overridden the refusal, a survivor without a quorum does not prevent the rebuild.
 	c.Kill(c.WaitLeader(c.Nodes[1:]...))
 	c.Stop(n)
+	n.Args = append(n.Args, "--strict=false")
 	c.Start(n)
 	c.ExpectSoon(n, true, "saved", "kv", "get", "a")
 	c.Expect(n, true, "", "kv", "put", "a", "rebuilt")
 }
 
-func TestDiskLoss_StrictVoterStopsWhenItsOldSiteCalls(t *testing.T) {
+func TestDiskLoss_VoterStopsWhenItsOldSiteCalls(t *testing.T) {
 	t.Parallel()
 	for _, role := range []string{"learner", "edge"} {
 		t.Run(role, func(t *testing.T) {
@@ -45,7 +46,6 @@ func TestDiskLoss_StrictVoterStopsWhenItsOldSiteCalls(t *testing.T) {
 			c.Stop(n)
 			unmounted := n.Data + ".unmounted"
 			c.Must(os.Rename(n.Data, unmounted))
-			n.Args = append(n.Args, "--strict")
 			c.Start(n)
 			c.ExpectSoon(n, true, "", "kv", "put", "early", "1")
 			c.Must(site.Process.Signal(syscall.SIGCONT))
@@ -64,7 +64,7 @@ func TestDiskLoss_StrictVoterStopsWhenItsOldSiteCalls(t *testing.T) {
 	}
 }
 
-func TestStrict_IgnoresAStrayNodeOfAnotherCluster(t *testing.T) {
+func TestNewCluster_IgnoresAStrayNodeOfAnotherCluster(t *testing.T) {
 	t.Parallel()
 	other, c := harness.StartCluster(t, harness.Voters[:1]), harness.NewCluster(t, harness.Voters[:1])
 	n, edge := c.Nodes[0], other.StartRemote("e1", nil, "--role", "edge")
@@ -74,7 +74,7 @@ func TestStrict_IgnoresAStrayNodeOfAnotherCluster(t *testing.T) {
 	<-edge.Exited
 	other.Stop(other.Nodes[0])
 	other.SkipFinalCheck = true
-	n.Args = append(n.Args, "--strict")
+	n.Args = append(n.Args, "--strict") // which the harness turns off for a first start
 	c.Start(n)
 	c.WaitReady(n)
 	c.StartRemote("e1", nil, "--role", "edge", "--data-dir", edge.Data)
@@ -82,7 +82,7 @@ func TestStrict_IgnoresAStrayNodeOfAnotherCluster(t *testing.T) {
 	c.Expect(n, true, "", "kv", "put", "a", "1")
 }
 
-func TestRebuild_StrictVoterRemembersThatTheOldClusterRejectedIt(t *testing.T) {
+func TestRebuild_VoterRemembersThatTheOldClusterRejectedIt(t *testing.T) {
 	t.Parallel()
 	c, file := harness.StartCluster(t, harness.Voters), filepath.Join(t.TempDir(), "s.snap")
 	n := c.Nodes[0]
@@ -91,7 +91,7 @@ func TestRebuild_StrictVoterRemembersThatTheOldClusterRejectedIt(t *testing.T) {
 	c.Stop(n)
 	c.Wipe(n)
 	c.Expect(n, true, "restored", "restore", "--from", file, "--data-dir", n.Data, "--node", n.Name, "--site", n.Site)
-	n.Args, c.SkipFinalCheck = append(n.Args, "--strict"), true
+	c.SkipFinalCheck = true
 	c.Expect(n, false, "another cluster", n.Args...)
 	c.Stop(c.Nodes[1])
 	c.Stop(c.Nodes[2])
@@ -102,14 +102,13 @@ func TestRebuild_StrictVoterRemembersThatTheOldClusterRejectedIt(t *testing.T) {
 	c.ExpectSoon(c.Nodes[1], true, "newer", "kv", "get", "a", "--consistent")
 }
 
-func TestDiskLoss_StrictVoterFormsNoClusterOnceItsOldSiteHasCalled(t *testing.T) {
+func TestDiskLoss_VoterFormsNoClusterOnceItsOldSiteHasCalled(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, harness.Voters[:1])
 	n, site := c.Nodes[0], c.StartRemote("e1", nil)
 	c.ExpectAdmitted(site)
 	c.Stop(n)
 	c.Wipe(n)
-	n.Args = append(n.Args, "--strict")
 	for range 2 {
 		c.Start(n)
 		c.ExpectSoon(n, false, "is mounted", "status", "--ready")

@@ -64,7 +64,7 @@ func TestSnapshotRestore_SurvivesKilledNodes(t *testing.T) {
 		}
 		done := make(chan error, 1)
 		go func() {
-			_, errs, err := c.Run(2*time.Minute, e1, "snapshot", "restore", file)
+			_, errs, err := c.Run(2*time.Minute, e1, "snapshot", "restore", file, "--yes")
 			if err != nil {
 				err = fmt.Errorf("%w: %s", err, errs)
 			}

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-func TestSuccessor_PausesLocksOnlyForTheMinimum(t *testing.T) {
+func TestSuccessor_PausesLocksUntilAnOperatorEndsThePause(t *testing.T) {
 	t.Parallel()
 	c, backup := harness.StartCluster(t, harness.AndLearner(harness.LoneVoter)), filepath.Join(t.TempDir(), "backup")
 	c.SkipFinalCheck = true
@@ -20,7 +20,7 @@ func TestSuccessor_PausesLocksOnlyForTheMinimum(t *testing.T) {
 	c.Start(home)
 	c.ExpectSoon(learner, true, "", "kv", "put", "a", "after", "--journaled", command.BackupJournal)
 	c.ExpectSoon(learner, true, "after", "kv", "get", "a", "--consistent")
-	if s, ok := home.Status(); !ok || s.LocksPaused > command.MinLockPause.Milliseconds() {
-		t.Errorf("locks are paused for %d ms (status read: %v)", s.LocksPaused, ok)
-	}
+	c.ExpectSoon(learner, false, "until an operator ends the pause", "lock", "--try", "job", "--", "true")
+	c.Expect(home, true, "", "operator", "lock-pause", "end", "--yes")
+	c.ExpectSoon(learner, true, "", "lock", "--try", "job", "--", "true")
 }

@@ -55,7 +55,7 @@ func TestSuccessor_LearnersFollowTwice(t *testing.T) {
 		specs = append(specs, harness.Spec{Name: name, Site: name, Role: command.RoleLearner})
 	}
 	c := harness.NewCluster(t, specs)
-	home, behind, level, beyond, stolen := c.Nodes[0], c.Nodes[1], c.Nodes[2], c.Nodes[3], c.Nodes[4]
+	home, behind, caughtUp, beyond, stolen := c.Nodes[0], c.Nodes[1], c.Nodes[2], c.Nodes[3], c.Nodes[4]
 	secret, backup, source := c.NewSecret(), filepath.Join(c.Dir, "backup"), filepath.Join(c.Dir, "source")
 	c.SkipFinalCheck = true
 	for _, n := range c.Nodes {
@@ -72,8 +72,8 @@ func TestSuccessor_LearnersFollowTwice(t *testing.T) {
 	c.Stop(stolen)
 	c.Expect(home, true, "", "operator", "lockout", "add", "--site", stolen.Site, "--yes")
 	c.Expect(home, true, "", "kv", "put", "a", "kept")
-	c.WaitInSync(time.Minute, home, level)
-	c.Stop(level)
+	c.WaitInSync(time.Minute, home, caughtUp)
+	c.Stop(caughtUp)
 	harness.AwaitJournal(c, home, "source")
 	stopJournal()
 	c.Expect(home, true, "", "kv", "put", "a", "lost")
@@ -84,11 +84,11 @@ func TestSuccessor_LearnersFollowTwice(t *testing.T) {
 	c.Kill(home)
 	writeSuccessor(c, home, source)
 	c.Start(home)
-	c.Start(level)
-	for _, n := range []*harness.Node{level, beyond} {
+	c.Start(caughtUp)
+	for _, n := range []*harness.Node{caughtUp, beyond} {
 		c.ExpectSoon(n, true, "kept", "kv", "get", "a", "--consistent")
 	}
-	c.Expect(level, true, "", "kv", "put", "b", "second epoch")
+	c.Expect(caughtUp, true, "", "kv", "put", "b", "second epoch")
 	harness.AwaitJournal(c, home, command.BackupJournal)
 	c.ExpectSoon(home, false, "writes_unrecovered", "doctor")
 
@@ -96,7 +96,7 @@ func TestSuccessor_LearnersFollowTwice(t *testing.T) {
 	writeSuccessor(c, home, backup)
 	c.Start(home)
 	c.Start(behind)
-	for _, n := range []*harness.Node{behind, level, beyond} {
+	for _, n := range []*harness.Node{behind, caughtUp, beyond} {
 		c.ExpectSoon(n, true, "second epoch", "kv", "get", "b", "--consistent")
 		if files, _ := filepath.Glob(filepath.Join(n.Data, "set-aside*")); len(files) > 1 || (len(files) == 1) != (n == beyond) {
 			t.Errorf("%s has set aside %v", n, files)

@@ -62,33 +62,33 @@ func TestTransferCommands_ConfirmAndLogDestructiveChanges(t *testing.T) {
 	export := c.FileWith("export", c.ExpectStatus(0, "kv export a/"))
 	repair := []string{"b/new  would be created", "b/both  would be overwritten", "b/own  would be deleted at the target", "[y/N]", "nothing was changed"}
 	for _, line := range []string{
-		"send a/ --to here/b/ --mode repair -q",
-		"send a/ --to here/b/ --mode repair --file " + export,
-		"mirror a/ --to here/b/ --replace",
-		"compare here/a/ here/b/ --repair a-to-b",
-		"import --from " + export + " --from-prefix a/ --prefix b --mode repair",
-		"export a/ --to here/b/ --replace",
+		"copy send a/ --to here/b/ --mode repair -q",
+		"copy send a/ --to here/b/ --mode repair --file " + export,
+		"copy mirror a/ --to here/b/ --replace",
+		"copy compare here/a/ here/b/ --repair a-to-b",
+		"migrate from " + export + " --from-prefix a/ --prefix b --mode repair",
+		"migrate to here/b/ a/ --replace",
 	} {
 		runWithTerminal(c, "n", false, line, repair...)
 	}
-	runWithTerminal(c, "n", false, "send a/ --to here/b/ --mode move", "a/new  would be deleted at the source", "conflict  a/both")
-	c.ExpectStatus(0, "send a/ --to here/b/ --mode repair --dry-run", repair[:3]...)
-	c.ExpectStatus(1, "compare here/a/ here/b/", "3 different")
-	c.ExpectStatus(0, "jobs --json", "[]")
+	runWithTerminal(c, "n", false, "copy send a/ --to here/b/ --mode move", "a/new  would be deleted at the source", "conflict  a/both")
+	c.ExpectStatus(0, "copy send a/ --to here/b/ --mode repair --dry-run", repair[:3]...)
+	c.ExpectStatus(1, "copy compare here/a/ here/b/", "3 different")
+	c.ExpectStatus(0, "copy jobs --json", "[]")
 
-	runWithTerminal(c, "y", true, "send a/ --to here/b/ --mode overwrite", "2 sent")
-	runWithTerminal(c, "", true, "send a/ --to here/c/", "2 sent")
-	runWithTerminal(c, "n", true, "send a/ --to here/c/ --mode move --yes", "2 moved")
+	runWithTerminal(c, "y", true, "copy send a/ --to here/b/ --mode overwrite", "2 sent")
+	runWithTerminal(c, "", true, "copy send a/ --to here/c/", "2 sent")
+	runWithTerminal(c, "n", true, "copy send a/ --to here/c/ --mode move --yes", "2 moved")
 	c.AwaitLog(c.Nodes[0], "mode=move")
-	c.ExpectStatus(0, "compare here/c/ here/b/ --repair a-to-b", "1 deleted") // without a terminal
+	c.ExpectStatus(0, "copy compare here/c/ here/b/ --repair a-to-b", "1 deleted") // without a terminal
 	c.AwaitLog(c.Nodes[0], "prefix=b/ deleted=1")
 
-	c.ExpectStatus(0, "mirror c/ --to here/d/ --id m")
-	runWithTerminal(c, "n", false, "jobs end m", "here/d/", "nothing was changed")
-	id := strings.Fields(strings.Split(c.ExpectStatus(0, "mirrors"), "\n")[1])[0]
-	runWithTerminal(c, "n", false, "mirrors release "+id, `"d/"`, "nothing was changed")
+	c.ExpectStatus(0, "copy mirror c/ --to here/d/ --id m")
+	runWithTerminal(c, "n", false, "copy jobs end m", "here/d/", "nothing was changed")
+	id := strings.Fields(strings.Split(c.ExpectStatus(0, "copy mirrors"), "\n")[1])[0]
+	runWithTerminal(c, "n", false, "copy mirrors release "+id, `"d/"`, "nothing was changed")
 	c.ExpectStatus(1, "kv put d/k 1")
-	runWithTerminal(c, "y", true, "jobs end m", "deleted job m")
+	runWithTerminal(c, "y", true, "copy jobs end m", "deleted job m")
 	c.AwaitLog(c.Nodes[0], "mirror released")
 }
 
@@ -120,18 +120,13 @@ func confirmAfter(c *harness.Cluster, line string, meanwhile ...func()) string {
 
 func TestPrompts_DoNotConfirmChangesThatWereMadeWhileTheyWaited(t *testing.T) {
 	t.Parallel()
-	c, dir := harness.StartCluster(t, harness.Voters[:1]), t.TempDir()
-	for _, line := range []string{"kv put a/1 1", "kv put a/2 1", "kv put a/3 1", "kv put a/4 1", "send a/ --to here/b/", "kv pull a/ " + dir, "kv delete a/4"} {
+	c := harness.StartCluster(t, harness.Voters[:1])
+	for _, line := range []string{"kv put a/1 1", "kv put a/2 1", "kv put a/3 1", "kv put a/4 1", "copy send a/ --to here/b/", "kv delete a/4"} {
 		c.ExpectStatus(0, line)
 	}
-	edit := func() { c.Must(os.WriteFile(dir+"/1", []byte("edit"), 0o600)) }
-	out := confirmAfter(c, "kv pull --prune a/ "+dir, edit)
-	if text, _ := os.ReadFile(dir + "/1"); string(text) != "edit" {
-		t.Errorf("the pull has replaced the edit: %s", out)
-	}
-	confirmAfter(c, "send a/ --to here/b/ --mode repair", func() { c.ExpectStatus(0, "kv put b/late 1") })
+	confirmAfter(c, "copy send a/ --to here/b/ --mode repair", func() { c.ExpectStatus(0, "kv put b/late 1") })
 	c.ExpectStatus(0, "kv get b/late")
 	c.ExpectStatus(0, "kv put a/1 2")
-	confirmAfter(c, "send a/ --to here/b/ --mode repair", func() { c.ExpectStatus(0, "kv delete a/1") })
+	confirmAfter(c, "copy send a/ --to here/b/ --mode repair", func() { c.ExpectStatus(0, "kv delete a/1") })
 	c.ExpectStatus(0, "kv get b/1")
 }

@@ -139,7 +139,7 @@ type etcdLoad struct {
 }
 
 func (l *etcdLoad) importArgs(prefix, as string) string {
-	return fmt.Sprintf("import -q --from etcd://%s --from-prefix %s/ --prefix %s/", l.etcd.address, prefix, as)
+	return fmt.Sprintf("migrate from -q etcd://%s --from-prefix %s/ --prefix %s/", l.etcd.address, prefix, as)
 }
 
 // awaitValue waits up to two minutes until the key has the value in the Holdfast cluster.
@@ -219,13 +219,13 @@ func TestMigrateEtcd_UnderLoad(t *testing.T) {
 		}
 		c.ExpectStatus(0, l.importArgs(prefix, prefix)+" --id "+prefix, "following")
 	}
-	c.ExpectStatus(0, "jobs pause paused")
+	c.ExpectStatus(0, "copy jobs pause paused")
 
 	l.phase("without compaction", func() {})
 	_, err := etcd.put("paused/0", "late")
 	c.Must(err)
 	began := time.Now()
-	c.ExpectStatus(0, "jobs resume paused")
+	c.ExpectStatus(0, "copy jobs resume paused")
 	c.Must(l.awaitValue("paused/0", "late"))
 	t.Logf("a mirror that was paused meanwhile caught up in %.1f s", time.Since(began).Seconds())
 
@@ -248,9 +248,9 @@ func TestMigrateEtcd_UnderLoad(t *testing.T) {
 			out, stderr, err := c.Run(time.Minute, c.Nodes[0], strings.Fields(l.importArgs(prefix, "once-"+prefix)+" --once")...)
 			out += stderr
 			if !strings.Contains(out, "1,000 sent") || !strings.Contains(out, "after: ") || (err == nil) != strings.Contains(out, "after: 1,000 equal") {
-				t.Errorf("import --once of the %s prefix: %v\n%s", prefix, err, out)
+				t.Errorf("migrate from --once of the %s prefix: %v\n%s", prefix, err, out)
 			}
-			t.Logf("import --once of the %s prefix took %.1f s", prefix, time.Since(began).Seconds())
+			t.Logf("migrate from --once of the %s prefix took %.1f s", prefix, time.Since(began).Seconds())
 		}
 	})
 	stopCompacting()
@@ -267,7 +267,7 @@ func TestMigrateEtcd_UnderLoad(t *testing.T) {
 			job, err := l.kv.Job(t.Context(), id)
 			return err == nil && job.State == command.JobFollowing && *job.Lag == command.MirrorLag{Revision: revision}
 		})
-		if out := c.ExpectStatus(0, "jobs switch "+id, "1,000 equal"); strings.Contains(out, "compared all keys") {
+		if out := c.ExpectStatus(0, "copy jobs switch "+id, "1,000 equal"); strings.Contains(out, "compared all keys") {
 			t.Errorf("%s needed a resync: %s", id, out)
 		}
 	}

@@ -43,15 +43,15 @@ func mirrorOutAndBack(c *harness.Cluster, store string, flags uint64, meanwhile 
 	}
 	write(0)
 	c.ExpectStatus(0, "kv put out/large @"+c.FileWith("large", strings.Repeat("x", 500<<10)))
-	c.ExpectStatus(0, "export out/ --once --to "+store+"/there", "before: 8 different", "after: 8 equal")
-	c.ExpectStatus(0, "export out/ --id out --replace --to "+store+"/there", "following")
-	c.ExpectStatus(0, "import --id in --prefix in/ --from "+store+"/there", "following")
+	c.ExpectStatus(0, "migrate to --once "+store+"/there out/", "before: 8 different", "after: 8 equal")
+	c.ExpectStatus(0, "migrate to --id out --replace "+store+"/there out/", "following")
+	c.ExpectStatus(0, "migrate from --id in --prefix in/ "+store+"/there", "following")
 	write(1)
 	meanwhile()
 	write(2)
-	c.ExpectStatus(0, "jobs switch out", "8 equal")
-	c.ExpectStatus(0, "jobs switch in", "8 equal")
-	c.ExpectStatus(0, "compare here/out here/in", "8 equal")
+	c.ExpectStatus(0, "copy jobs switch out", "8 equal")
+	c.ExpectStatus(0, "copy jobs switch in", "8 equal")
+	c.ExpectStatus(0, "copy compare here/out here/in", "8 equal")
 }
 
 // A second Holdfast cluster stands in for Consul in this test. If that cluster rejects a key, the
@@ -62,15 +62,15 @@ func TestImportExport_UsesConsulAPI(t *testing.T) {
 	store := "consul://" + other.Nodes[0].HTTP
 	other.ExpectStatus(0, "kv put app/a 1 --flags 7")
 	other.ExpectStatus(0, "kv put app/gone 1")
-	c.ExpectStatus(0, "import --id in --from "+store, "before: 2 different", "following")
+	c.ExpectStatus(0, "migrate from --id in "+store, "before: 2 different", "following")
 	other.ExpectStatus(0, "kv delete app/gone")
-	c.ExpectStatus(0, "jobs switch in", "1 equal")
+	c.ExpectStatus(0, "copy jobs switch in", "1 equal")
 	c.ExpectStatus(0, "kv get app/a --json", `"Flags": 7`)
 	c.ExpectStatus(0, "kv put app/a @"+c.FileWith("large", strings.Repeat("x", 500<<10)))
 	c.ExpectStatus(0, "kv put app/b 1 --flags 8")
 	c.ExpectStatus(0, "kv put app/line%0A 1")
-	c.ExpectStatus(1, "export --once --mode overwrite --to "+store, "rejected  app/line%0A", "after: 2 equal, 1 different")
-	c.ExpectStatus(1, "send app/ --mode move --to consul://"+c.Nodes[0].HTTP, "the same cluster")
+	c.ExpectStatus(1, "migrate to --once --mode overwrite "+store, "rejected  app/line%0A", "after: 2 equal, 1 different")
+	c.ExpectStatus(1, "copy send app/ --mode move --to consul://"+c.Nodes[0].HTTP, "the same cluster")
 }
 
 func TestMigrateConsul(t *testing.T) {
@@ -84,7 +84,7 @@ func TestMigrateConsul(t *testing.T) {
 	if out, err := exec.Command("consul", "snapshot", "save", "-http-addr", consul.Addresses()[1], snapshot).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	c.ExpectStatus(0, "import --from-prefix there/ --prefix out/ --from "+snapshot, "8 equal", "services are not copied")
+	c.ExpectStatus(0, "migrate from --from-prefix there/ --prefix out/ "+snapshot, "8 equal", "services are not copied")
 }
 
 func TestMigrateEtcd(t *testing.T) {
@@ -111,7 +111,7 @@ func TestMigrateEtcd(t *testing.T) {
 	}
 	ask("lease/grant", object{"ID": 7, "TTL": 3600})
 	ask("kv/put", object{"key": []byte("/e/\xff"), "value": []byte("1"), "lease": 7})
-	c.ExpectStatus(0, "import --id e --from "+store+"//e", "/e/%FF  copied without its session, lease or TTL", "leases are not copied: 1 (0000000000000007)")
+	c.ExpectStatus(0, "migrate from --id e "+store+"//e", "/e/%FF  copied without its session, lease or TTL", "leases are not copied: 1 (0000000000000007)")
 
 	t.Log("a key with a lease has no TTL, and is deleted when the lease ends")
 	ask("lease/grant", object{"ID": 8, "TTL": 3600})
@@ -133,16 +133,16 @@ func TestMigrateEtcd(t *testing.T) {
 	}
 
 	t.Log("a delete that etcd has compacted away, and users")
-	c.ExpectStatus(0, "jobs pause e")
+	c.ExpectStatus(0, "copy jobs pause e")
 	c.Wait(time.Minute, "the job has stopped", func() bool { running, _ := c.Nodes[0].Metric("holdfast_jobs_running"); return running == "0" })
 	ask("kv/compaction", object{"revision": ask("kv/deleterange", object{"key": []byte("/e/k")}), "physical": true})
 	ask("auth/user/add", object{"name": "root", "password": "a:b"})
 	ask("auth/role/add", object{"name": "root"})
 	ask("auth/user/grant", object{"user": "root", "role": "root"})
 	ask("auth/enable", object{})
-	c.ExpectStatus(1, "compare here "+store+" --b-token root:wrong", "USER:PASSWORD")
-	c.ExpectStatus(0, "jobs resume e --remote-token root:a:b")
+	c.ExpectStatus(1, "copy compare here "+store+" --b-token root:wrong", "USER:PASSWORD")
+	c.ExpectStatus(0, "copy jobs resume e --remote-token root:a:b")
 	has("e/k", "")
-	c.ExpectStatus(0, "jobs switch e", "1 equal", "users are not copied: 1 (root)", `such as "e/%FF"`)
+	c.ExpectStatus(0, "copy jobs switch e --allow break-lock", "1 equal", "users are not copied: 1 (root)", `such as "e/%FF"`)
 	has("e/%25FF", "1")
 }

@@ -38,7 +38,7 @@ var edits = []edit{
 
 	// The seed supplies all random numbers.
 	{"runtime/rand.go", 1, "\tglobalRand.state.Init(*seed)\n", "\t*seed = [32]byte{1}\n@"},
-	{"runtime/rand.go", 1, "\tmp.cheaprand = rand()\n", "\tmp.cheaprand = bootstrapRand()\n"},
+	{"runtime/rand.go", 1, "\tmp.cheaprand = uint32(rand())\n\tmp.cheaprand64 = rand()\n", "\tmp.cheaprand = uint32(bootstrapRand())\n\tmp.cheaprand64 = bootstrapRand()\n"},
 	{"runtime/rand.go", 1, "func rand() uint64 {\n", "@\treturn replayCurrent().next()\n"},
 	{"runtime/select.go", 1, "cheaprandn(uint32(norder + 1))", "randn(uint32(norder + 1))"},
 	{"runtime/time.go", 1, "t.rand = cheaprand()", "t.rand = uint32(replay.inside.next())"},
@@ -46,7 +46,9 @@ var edits = []edit{
 	{"crypto/internal/sysrand/rand.go", 1, "var firstUse atomic.Bool\n", "@\n//go:linkname replayRand runtime.rand\nfunc replayRand() uint64\n"},
 
 	// The order of a map does not depend on addresses.
-	{"internal/runtime/maps/*.go", 25, "typ.Hasher(", "replayHash(typ, "},
+	{"internal/runtime/maps/*.go", 12, "typ.Hasher(", "replayHash(typ, "},
+	{"internal/runtime/maps/runtime_fast64.go", 3, "if memHashAESImplemented && UseAeshash {\n",
+		"if typ.Key.Pointers() {\n\t\thash = replayHash(typ, abi.NoEscape(unsafe.Pointer(&key)), m.seed)\n\t} else @"},
 	{"internal/runtime/maps/*.go", 0, ".Hasher", ""}, // A remaining use would hash the same key differently, and corrupt maps.
 	{"internal/runtime/maps/runtime.go", 1, "func rand() uint64\n", "@" + hashDeclaration},
 	{"internal/sync/hashtriemap.go", 1, "ht.keyHash = mapType.Hasher",

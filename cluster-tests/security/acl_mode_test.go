@@ -21,7 +21,7 @@ func TestACLMode_NamesUnreachableNodes(t *testing.T) {
 		c.Start(n)
 		c.WaitReady(n)
 		c.Kill(n)
-		c.ExpectSoon(home, true, "unreachable", map[*harness.Node]string{east: "sites", shop: "edges"}[n])
+		c.ExpectSoon(home, true, `"State": "unreachable"`, "nodes", "--site", n.Site, "--json")
 	}
 	c.ExpectStatus(0, "acl mode deny --yes", "2 unreachable nodes may still", "shop-1/"+shop.Name, "east/"+east.Name)
 }
@@ -32,6 +32,6 @@ func TestACLBootstrap_NamesUnreachableNodes(t *testing.T) {
 	home, shop := c.Nodes[0], c.Nodes[1]
 	c.SkipFinalCheck = true // the edge stays down
 	c.Kill(shop)
-	c.ExpectSoon(home, true, "unreachable", "edges")
+	c.ExpectSoon(home, true, `"State": "unreachable"`, "nodes", "--role", "edge", "--json")
 	c.ExpectStatus(0, "acl bootstrap", "1 unreachable node may still", "shop-1/"+shop.Name)
 }

@@ -114,7 +114,6 @@ func TestLockout_RepeatSparesTheReplacement(t *testing.T) {
 	replacement := c.StartRemote("e1", nil)
 	c.ExpectAdmitted(replacement)
 	c.Expect(n, false, "joined since", "operator", "lockout", "add", "--node", id.ID)
-	c.Env = append(c.Env, "HOLDFAST_STRICT=1")
 	c.Expect(n, false, "joined since", "operator", "lockout", "add", "--node", "e1", "--yes")
 	c.Expect(replacement.Node, true, "", "kv", "put", "a", "1")
 }

@@ -19,7 +19,7 @@ func TestSiteLabels_SelectSitesWhereverAPatternDoes(t *testing.T) {
 	home, shop, east, run := c.Nodes[0], c.Nodes[1], c.Nodes[3], c.ExpectStatus
 	run(0, "sites set region=north --prefix config/ --prefix north/")
 	run(1, "sites label shop-1 region=north", "shop-1", "--allow expose")
-	run(0, "sites label shop-1 region=north --allow-wider", "holds only config/, north/")
+	run(0, "sites label shop-1 region=north --allow expose", "holds only config/, north/")
 	run(1, "sites label east region=north", "whose member e1 holds all keys")
 	run(0, "sites label shop-*,east ring=canary", "shop-2")
 	run(1, "sites set ring=canary --prefix config/", "whose member e1 holds all keys")
@@ -40,21 +40,9 @@ func TestSiteLabels_SelectSitesWhereverAPatternDoes(t *testing.T) {
 			t.Errorf("the edges at %s: %s", n, body)
 		}
 	}
-	run(0, "edges --site region=north,shop-2", "region=north,ring=canary", "shop-2")
-	run(0, "sites", "shop-2", "region=north,ring=canary", "no nodes yet")
-
-	var sites []command.Site
-	c.Must(json.Unmarshal([]byte(run(0, "sites --json")), &sites))
-	var listed []string
-	for _, site := range sites[1:] {
-		listed = append(listed, site.Name, site.Labels.String())
-		if site.Policy != nil {
-			listed = append(listed, site.Policy.Site)
-		}
-	}
-	if got := strings.Join(listed, " "); got != "east ring=canary shop-1 region=north,ring=canary region=north shop-2 ring=canary shop-* shop-3 ring=stable shop-*" {
-		t.Errorf("sites --json lists %s", got)
-	}
+	run(0, "nodes --site region=north,shop-2", "region=north,ring=canary", "shop-2")
+	run(0, "nodes", "shop-2", "region=north,ring=canary", "no nodes yet")
+	run(0, "sites policies", "shop-2, shop-3")
 }
 
 func TestSitePlaceholder_OneTokenAndOneQuotaServeAllShops(t *testing.T) {
@@ -101,20 +89,20 @@ func TestSitePolicy_CanGiveNoKeysToEdgesWithoutAPolicy(t *testing.T) {
 	run(1, "sites unset shop-*", "shop-1", "--allow expose")
 	run(0, "sites set * --no-keys")
 	run(0, "sites set state=closed --no-keys")
-	for _, args := range []string{"unset shop-*", "set shop-* --no-keys --allow-wider", "label shop-1 state=closed --allow-wider"} {
+	for _, args := range []string{"unset shop-*", "set shop-* --no-keys --allow expose", "label shop-1 state=closed --allow expose"} {
 		run(1, "sites "+args, "shop-1", "withdraw:")
 	}
-	run(0, "sites set state=moved --prefix other/ --allow-wider")
-	run(1, "sites label shop-1 state=moved --allow-wider", "shop-1", "withdraw:")
-	run(0, "sites label shop-1 state=moved --allow-wider --allow-narrower")
-	run(0, "sites label shop-1 --remove state --allow-wider")
-	run(0, "sites set shop-* --prefix other/ --allow-wider", "warning: withdraw", "shop-1")
-	run(0, "sites unset shop-* --allow-empty")
+	run(0, "sites set state=moved --prefix other/ --allow expose")
+	run(1, "sites label shop-1 state=moved --allow expose", "shop-1", "withdraw:")
+	run(0, "sites label shop-1 state=moved --allow expose,withdraw")
+	run(0, "sites label shop-1 --remove state --allow expose")
+	run(1, "sites set shop-* --prefix other/ --allow expose", "withdraw:", "shop-1")
+	run(0, "sites unset shop-* --allow withdraw")
 	run(1, "doctor", "site_without_keys")
 	c.ExpectSoon(shop, false, "no keys", "kv", "get", "config/secret")
 	c.Expect(shop, false, "", "kv", "put", "config/secret", "2")
 	c.Expect(east, true, "", "kv", "put", "config/secret", "3") // members are not affected
-	run(0, "sites set shop-* --prefix config/ --allow-wider")
+	run(0, "sites set shop-* --prefix config/ --allow expose")
 	c.ExpectSoon(shop, true, "3", "kv", "get", "config/secret")
 }
 
@@ -127,9 +115,9 @@ func TestEdge_BecomesReadyAtSiteWithoutKeys(t *testing.T) {
 	c.ExpectStatus(0, "sites set * --no-keys")
 	c.Start(shop)
 	c.WaitReady(shop)
-	c.ExpectStatus(0, "kv put config/a 17 --await site:shop-1 --wait 30s")
+	c.ExpectStatus(0, "kv put config/a 17 --await all --wait 30s")
 	c.Expect(shop, false, "no keys", "kv", "get", "config/a")
-	c.ExpectStatus(0, "sites set shop-1 --prefix config/ --allow-wider")
+	c.ExpectStatus(0, "sites set shop-1 --prefix config/ --allow expose")
 	c.ExpectSoon(shop, true, "17", "kv", "get", "config/a")
 }
 
@@ -139,7 +127,7 @@ func TestPromotion_NamesTheEdgesThatGetAllKeys(t *testing.T) {
 	learner := c.StartRemote("e1", nil)
 	c.ExpectAdmitted(learner)
 	c.ExpectSoon(c.StartRemote("till", nil, "--role", "edge").Node, true, "", "status", "--ready")
-	c.ExpectStatus(0, "sites set * --no-keys --allow-empty")
+	c.ExpectStatus(0, "sites set * --no-keys --allow withdraw")
 	c.Expect(learner.Node, true, "", "kv", "put", "k", "v")
 	c.Expect(learner.Node, true, "v", "kv", "get", "k", "--consistent")
 	c.Kill(c.Nodes[0])

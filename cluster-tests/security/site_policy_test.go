@@ -35,8 +35,9 @@ func TestSitePolicy_CoversEveryWayToChangeSomething(t *testing.T) {
 	c.StatusOf(east, http.MethodPut, "/v1/kv/prod/lock?acquire="+locking, "")
 	c.Expect(home, true, "", "backup", "set", "--to", t.TempDir(), "--wait", "1m")
 	other := harness.StartCluster(t, harness.ThreeSites[:1])
-	c.Expect(home, true, "", "mirror", "prod/", "--to", "http://"+other.Nodes[0].HTTP+"/prod/", "--id", "m")
+	c.Expect(home, true, "", "copy", "mirror", "prod/", "--to", "http://"+other.Nodes[0].HTTP+"/prod/", "--id", "m")
 	before := harness.Exported(t, c, home)
+	const unusedID = "0d5f3a52-7c1e-4b8a-9e46-2f1b6c9d8a70"
 
 	for _, policy := range [][]string{{"east", "--read-only"}, {"ea*", "--write-prefix", "{site}/"}} {
 		c.Expect(home, true, "east", append([]string{"sites", "set"}, policy...)...)
@@ -46,6 +47,7 @@ func TestSitePolicy_CoversEveryWayToChangeSomething(t *testing.T) {
 			{"PUT", "/v1/txn", `[{"KV":{"Verb":"set","Key":"east/a"}},{"KV":{"Verb":"delete-tree","Key":"prod/"}}]`},
 			{"PUT", "/v1/bulk/", `{"key":"prod/db","value":"eA=="}`},
 			{"PUT", "/v1/session/create", `{"Node":"n1"}`}, {"PUT", "/v1/session/destroy/" + foreign}, {"PUT", "/v1/session/destroy/" + locking},
+			{"POST", "/v1/lock/prod/db?session=" + unusedID}, {"POST", "/v1/lock/east/a?session=" + unusedID, `{"Node":"n1"}`},
 			{"PUT", "/v1/operator/autopilot/configuration", "{}"}, {"DELETE", "/v1/site-policies/" + policy[0]},
 			{"PUT", "/v1/backup", `{"To":"/nowhere"}`}, {"DELETE", "/v1/backup"}, {"DELETE", "/v1/jobs/m"}, {"POST", "/v1/operator/raft/transfer-leader"},
 			{"POST", "/v1/jobs", `{"Kind":"send","From":{"Prefix":"prod/"},"To":[{"Prefix":"copy/"}]}`},
@@ -55,7 +57,7 @@ func TestSitePolicy_CoversEveryWayToChangeSomething(t *testing.T) {
 			}
 		}
 		c.Expect(east, false, named, "undo", "prod/db", "--to", then, "--force", "--yes")
-		c.Expect(east, false, named, "snapshot", "restore", snapshot)
+		c.Expect(east, false, named, "snapshot", "restore", snapshot, "--yes")
 		if harness.Exported(t, c, home) != before {
 			t.Fatalf("%v: the keys have changed", policy)
 		}
@@ -66,14 +68,14 @@ func TestSitePolicy_CoversEveryWayToChangeSomething(t *testing.T) {
 		}
 	}
 
-	c.Expect(east, true, "east (writes only under east/)", "sites")
+	c.Expect(east, true, "writes only under {site}/", "sites", "policies")
 	c.Expect(east, true, "", "lock", "east/lock", "--", "true")
 	c.Expect(east, true, "", "kv", "put", "east/a", "1")
 	c.Expect(home, true, "via e1 at east", "kv", "history", "east/a")
-	c.Expect(home, true, "", "send", "prod/", "--to", "here/copy/") // the voter runs this job, not the learner
+	c.Expect(home, true, "", "copy", "send", "prod/", "--to", "here/copy/") // the voter runs this job, not the learner
 	c.Expect(home, false, "never restricted", "sites", "set", home.Site, "--read-only")
-	c.Expect(home, true, "", "jobs", "end", "m")
-	c.Expect(home, true, "", "snapshot", "restore", snapshot)
+	c.Expect(home, true, "", "copy", "jobs", "end", "m")
+	c.Expect(home, true, "", "snapshot", "restore", snapshot, "--yes", "--allow", "mass-delete")
 	c.Expect(east, false, "site policy", "kv", "put", "prod/db", "wrong")
 }
 
@@ -108,5 +110,5 @@ func TestForwarding_TheLeaderAuthorizesForALearnerWithoutACLs(t *testing.T) {
 	}
 	c.As(admin, true, "via e1 at east", "kv", "history", "prod/db")
 	c.As(admin, true, "via n1 at "+c.Voter.Site, "kv", "history", "prod/db")
-	c.As(admin, true, "", "send", "prod/", "--to", "here/copy/")
+	c.As(admin, true, "", "copy", "send", "prod/", "--to", "here/copy/")
 }

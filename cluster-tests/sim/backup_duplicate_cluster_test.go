@@ -7,14 +7,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/condition"
 )
 
-func TestBackup_ContinuesOnceACopyThatStartedFirstHasGone(t *testing.T) {
+func TestBackup_IsReclaimedFromACopyThatStartedFirst(t *testing.T) {
 	t.Parallel()
 	withPair(t, plan{voters: 3}, plan{}, func(t *testing.T, a, _ *side) {
 		a.startBackup()
@@ -41,13 +40,14 @@ func TestBackup_ContinuesOnceACopyThatStartedFirstHasGone(t *testing.T) {
 		}
 
 		stop()
-		gone := time.Now()
-		_, _, _ = a.kv.Put(a.ctx, "waiting", nil, client.Journaled(0, 13*time.Second, command.BackupJournal)) // it precedes the new timeline
-		time.Sleep(14*time.Second - time.Since(gone))
-		_, meta, err := a.kv.Put(a.ctx, "after", nil, client.Journaled(0, time.Second, command.BackupJournal))
-		if err != nil || meta.AwaitTimeout {
-			t.Errorf("the backup has not continued: %v", err)
+		time.Sleep(time.Minute)
+		b, err = a.kv.Backup(a.ctx)
+		if err != nil || !strings.Contains(b.Journal.Problem, "recover --reclaim") {
+			t.Fatalf("production does not ask which cluster is the copy: %+v, %v", b.Journal, err)
 		}
+		b.Settings.Override = true
+		a.must(a.kv.SetBackup(a.ctx, b.Settings))
+		a.wantBackedUp()
 		c, err := journal.List(a.ctx, journal.Dir(a.backupDir()))
 		a.must(err)
 		a.must(c.Err())
@@ -68,7 +68,7 @@ func TestWaitingCopy_TakesTheBackupOnlyIfItHasAllOfIt(t *testing.T) {
 			dir, copies := journal.Dir(a.backupDir()), a.copyOf(a.members...)
 			a.net.Block(apart(copies, a.members))
 			stop := a.runCopies(copies)
-			defer stop()
+			defer func() { stop() }()
 			time.Sleep(30 * time.Second)
 			if lacksAWrite {
 				a.wantBackedUp()
@@ -76,6 +76,9 @@ func TestWaitingCopy_TakesTheBackupOnlyIfItHasAllOfIt(t *testing.T) {
 			_, meta, err := a.kv.Get(a.ctx, "backed-up")
 			a.must(err)
 			a.must(a.stop(a.members[0]))
+			time.Sleep(time.Minute)
+			stop() // a restart must not make it forget
+			stop = a.runCopies(copies)
 			time.Sleep(time.Minute)
 			taken, err := dir.HasReached(a.ctx, meta.Applied+1)
 			if err != nil || taken == lacksAWrite {

@@ -79,7 +79,7 @@ func TestJournalRequirement_MakesEveryWriteWait(t *testing.T) {
 		if err := a.kv.SetJournalRequirement(a.ctx, command.JournalRequirement{Prefix: "more/", Journaled: command.BackupJournal}); err == nil {
 			t.Error("a failing backup was accepted as a requirement")
 		}
-		a.must(a.kv.RemoveJournalRequirement(a.ctx, required.Prefix))
+		a.must(a.kv.RemoveJournalRequirement(client.AllowEffects(a.ctx, command.EffectWeakenBackup), required.Prefix))
 		a.must(put("a-y1", "state/k"))
 	})
 }

@@ -51,5 +51,5 @@ func (c *Cluster) ReadCanary(ctx context.Context, name, key string) (r fault.Rea
 // InSync implements fault.Canaries.
 func (c *Cluster) InSync(ctx context.Context, name string) bool {
 	s, err := c.status(ctx, c.member(name))
-	return err == nil && s.Status == "level" && len(s.Damaged) == 0
+	return err == nil && s.Status == command.ReplicaCaughtUp && len(s.Damaged) == 0
 }

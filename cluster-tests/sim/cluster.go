@@ -26,7 +26,6 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 	"github.com/holdfast-db/holdfast/node"
-	"github.com/holdfast-db/holdfast/store/disk"
 )
 
 const (
@@ -53,10 +52,10 @@ type member struct {
 	images int
 	moves  int  // number of times that the peer port has changed
 	run    *run // the current run, or nil if the node is stopped
-	// rollbacks is the value of Cluster.rollbacks in the member's timeline. justRolledBack is set
-	// from a rollback of its disk until any member starts.
-	rollbacks      int64
-	justRolledBack bool
+	// reverts is the value of Cluster.reverts in the member's timeline. justReverted is set
+	// from a revert of its disk until any member starts.
+	reverts      int64
+	justReverted bool
 }
 
 // run is one execution of a node's process, from start to exit.
@@ -111,7 +110,7 @@ type Cluster struct {
 	enrolled  bool
 	rotations int
 	// rolledBack is set once a fault has rolled any disk back to a backup.
-	rolledBack bool
+	reverted bool
 	// voterRejoined is set once a voter has lost its data. It has no vote until it has caught up.
 	voterRejoined bool
 	// copies counts the results of copyMembers.
@@ -122,7 +121,7 @@ type Cluster struct {
 	died chan string
 
 	invariants  *invariants
-	rollbacks   atomic.Int64 // how often a majority of the voters has been rolled back
+	reverts     atomic.Int64 // how often a majority of the voters has been rolled back
 	leaderStall atomic.Int64 // in nanoseconds; see StallNextLeader
 }
 
@@ -198,20 +197,14 @@ func newCluster(p plan) (*Cluster, error) {
 		m.host = c.net.AddHost(m.Name, p.prefix+m.Site)
 		m.clock = newClock()
 		m.hw = p.hardware(m.Name)
-		m.cfg = agent.Config{
-			Node: m.Name, Site: m.Site, Home: m.Site == home, Role: command.RoleLearner,
-			HTTP: at(m.Name, httpPort), Raft: at(m.Name, nodePort),
-			AdvertiseHTTP: at(m.Name, httpPort), AdvertiseRaft: at(m.Name, nodePort),
-			Join: voters, Datacenter: "dc1", LogStore: p.logStore, RaftMultiplier: 1, LeaderHoldOff: 30 * time.Second,
-			MaxValue: command.DefaultMaxValue, History: command.Retention{Age: time.Hour, Changes: 1_000_000, Bytes: 1 << 30},
-			SessionTTLMin: time.Second, OnceRetention: 15 * time.Minute, OnceBytes: 64 << 20,
-			LogRetention: 512 << 20, LogOutage: 24 * time.Hour,
-			// Use the smallest possible reserve, because the ballast and log files are preallocated
-			// and are copied on every kill.
-			Disk:         disk.Limits{Stall: disk.DefaultLimits.Stall, Slow: disk.DefaultLimits.Slow, Reserve: 2 << 20},
-			StandbyAfter: 30 * time.Second, LogLevel: p.level, Version: "sim",
-			DataDir: filepath.Join(p.dir, m.Name+".0"),
-		}
+		m.cfg = agent.DefaultConfig(command.RoleLearner)
+		m.cfg.Node, m.cfg.Site, m.cfg.Home, m.cfg.DataDir = m.Name, m.Site, m.Site == home, filepath.Join(p.dir, m.Name+".0")
+		m.cfg.SetAddresses(at(m.Name, httpPort), at(m.Name, nodePort))
+		m.cfg.Join, m.cfg.LogStore, m.cfg.LogLevel, m.cfg.Version = voters, p.logStore, p.level, "sim"
+		m.cfg.SessionTTLMin, m.cfg.ScrubPeriod = time.Second, 0
+		// Use the smallest possible reserve, because the ballast and log files are preallocated
+		// and are copied on every kill.
+		m.cfg.Disk.Reserve = 2 << 20
 		if p.disks != nil {
 			m.cfg.DataDir = p.disks.dataDir(m.Name)
 		}
@@ -378,7 +371,7 @@ func (c *Cluster) wentBack(faults []fault.Record) (found []string) {
 		if slices.ContainsFunc(faults, func(r fault.Record) bool { return fault.IsBlackout(r.Fault) && slices.Contains(r.Nodes, m.Name) }) {
 			continue
 		}
-		if log, err := os.ReadFile(m.log.Name()); err == nil && !c.rolledBack && strings.Contains(string(log), command.ErrWentBack.Message) {
+		if log, err := os.ReadFile(m.log.Name()); err == nil && !c.reverted && strings.Contains(string(log), command.ErrWentBack.Message) {
 			found = append(found, fmt.Sprintf("the disk of %s is older than what peers have seen", m.Name))
 		}
 	}
@@ -408,10 +401,9 @@ func (c *Cluster) awaitInSync(within time.Duration) error {
 	if err == nil {
 		err = workload.AwaitEdges(ctx, c.nodes())
 	}
-	var parted *workload.Divergence
 	select {
 	case what := <-c.died:
-		if !errors.As(err, &parted) {
+		if _, ok := errors.AsType[*workload.Divergence](err); !ok {
 			err = errors.Join(errors.New(what), err)
 		}
 	default:

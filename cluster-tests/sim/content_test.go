@@ -93,7 +93,7 @@ func TestContent_SurvivesEveryCodecAndCopy(t *testing.T) {
 		put("m/copied")
 		a.begin(jobTo(command.JobMirror, "m", b.at("m/")))
 		put("m/followed")
-		a.mustJob(a.kv.SwitchJob(a.ctx, "m"))
+		a.mustJob(a.kv.SwitchJob(client.AllowEffects(a.ctx, command.EffectBreakLock), "m"))
 		if job := a.awaitJob("m", in(command.JobDone, "")); len(job.Notes) == 0 {
 			t.Error("the switchover does not report the loss of the session")
 		}

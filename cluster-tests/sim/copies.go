@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/agent"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/condition"
+	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
 var _ fault.Copies = (*Cluster)(nil)
@@ -84,7 +85,7 @@ func (c *Cluster) StartCopyFirst(ctx context.Context, lead time.Duration, name s
 	}
 	removeCopy, err := c.StartCopies(ctx, 0, name)
 	time.Sleep(lead)
-	c.rolledBack = true // the copy has become the member, so the member's own disk is outdated
+	c.reverted = true // the copy has become the member, so the member's own disk is outdated
 	if c.onStateLoss != nil {
 		c.onStateLoss(name)
 	}
@@ -94,6 +95,7 @@ func (c *Cluster) StartCopyFirst(ctx context.Context, lead time.Duration, name s
 		if ended := c.stop(m); !errors.Is(ended, command.ErrNameInUse) {
 			err = errors.Join(err, ended)
 		}
+		err = errors.Join(err, os.RemoveAll(filepath.Join(m.cfg.DataDir, datadir.CopyFile))) // The other host is gone for good.
 		c.start(m)
 		return err
 	}, err

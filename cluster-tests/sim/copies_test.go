@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/client"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/agent"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/condition"
 )
@@ -159,9 +158,9 @@ func TestMovedVoter_IsFollowedOnceItsOldHostHasGone(t *testing.T) {
 	})
 }
 
-func TestCopiedVoter_StaysRefusedWhileItsOriginalRestartsIfStrict(t *testing.T) {
+func TestCopiedVoter_StaysRefusedWhileItsOriginalRestarts(t *testing.T) {
 	t.Parallel()
-	withPair(t, plan{voters: 3, edit: func(c *agent.Config) { c.Strict = true }}, plan{}, func(t *testing.T, a, _ *side) {
+	withPair(t, plan{voters: 3}, plan{}, func(t *testing.T, a, _ *side) {
 		ids, copies := a.memberIDs(), a.copyOf(a.members[0])
 		copies[0].cfg.Join = a.members[0].cfg.Join
 		stop := a.runCopies(copies)
@@ -242,8 +241,8 @@ func TestIsolatedCopies_LeaveTheBackupAndTheLearnerToAnIdleOriginal(t *testing.T
 func (s *side) wantBackedUp() {
 	s.t.Helper()
 	s.await(func() string {
-		_, meta, err := s.kv.Put(s.ctx, "backed-up", []byte(time.Now().String()), client.Journaled(0, 5*time.Second, command.BackupJournal))
-		return unless(err == nil && !meta.AwaitTimeout, "the backup lacks a write: %v", err)
+		_, _, err := s.kv.Put(s.ctx, "backed-up", []byte(time.Now().String()), client.Journaled(0, 5*time.Second, command.BackupJournal))
+		return unless(err == nil, "the backup lacks a write: %v", err)
 	})
 }
 

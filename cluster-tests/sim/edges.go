@@ -4,8 +4,10 @@ package sim
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net/http"
 	"os"
 	"slices"
 	"strings"
@@ -90,7 +92,7 @@ func (c *Cluster) startNew(ctx context.Context) error {
 		}
 	}
 	for until := time.Now().Add(formTime); len(c.edges()) > 0; retry.Sleep(ctx, fastPoll) {
-		if err := c.SetSubset(ctx, 1); err == nil {
+		if err := errors.Join(c.SetSubset(ctx, 1), c.admitOpenSite(ctx)); err == nil {
 			break
 		} else if time.Now().After(until) {
 			return err
@@ -100,6 +102,20 @@ func (c *Cluster) startNew(ctx context.Context) error {
 		c.start(m)
 	}
 	return nil
+}
+
+// admitOpenSite lets the edges of openSite hold all keys. Without a policy, the cluster would take their site for a mistake.
+func (c *Cluster) admitOpenSite(ctx context.Context) error {
+	if !slices.ContainsFunc(c.edges(), func(m *member) bool { return m.Site == openSite }) {
+		return nil
+	}
+	return c.withLeader(ctx, func(ctx context.Context, m *member) error {
+		a, err := c.client(m).Do(ctx, http.MethodPut, "/v1/site-policies/"+openSite+"?allow=expose", []byte(`{"Unrestricted":true}`))
+		if err == nil && a.Status != http.StatusOK {
+			err = fmt.Errorf("admit the site %s: %s", openSite, a.Body)
+		}
+		return err
+	})
 }
 
 // EdgeStatus implements fault.Edges.

@@ -22,7 +22,8 @@ import (
 	"github.com/holdfast-db/holdfast/feature/backup/journal"
 )
 
-// fencingToken acquires a lock at the first voter as soon as it can, and releases it.
+// fencingToken acquires a lock at the first voter as soon as it can, and releases it. It ends a pause of locks
+// as an operator does, once the holders have had time to stop.
 func (s *side) fencingToken() (token uint64) {
 	s.t.Helper()
 	kv, id := s.only(s.members[0].Name, ""), ""
@@ -31,12 +32,24 @@ func (s *side) fencingToken() (token uint64) {
 			id, _, _ = kv.CreateSession(s.ctx, client.Session{})
 		}
 		ok, meta, err := kv.Put(s.ctx, "lock", nil, client.Acquire(id))
+		if command.ReasonOf(err) == command.ReasonLocksPaused {
+			time.Sleep(command.MinLockPause)
+			s.setPause(0)
+		}
 		token = meta.Index
 		return unless(ok && err == nil, "the lock was not granted: %v", err)
 	})
 	_, _, err := kv.Put(s.ctx, "lock", nil, client.Release(id))
 	s.must(err)
 	return token
+}
+
+// setPause replaces the pause of all locks. A length of 0 also ends the pauses of single keys.
+func (s *side) setPause(length time.Duration) {
+	s.t.Helper()
+	_, err := s.only(s.members[0].Name, "").SetLockPause(s.ctx, length)
+	s.must(err)
+	time.Sleep(length + time.Second)
 }
 
 // restartVoters kills all voters, calls withDisk for each, and starts them after an outage.
@@ -82,7 +95,7 @@ func (s *side) awaitJournal() {
 	})
 }
 
-func TestFencingTokens_RiseAfterARollbackThatAWitnessReveals(t *testing.T) {
+func TestFencingTokens_RiseAfterARevertThatAWitnessReveals(t *testing.T) {
 	t.Parallel()
 	for witness, p := range map[string]plan{
 		"learner": {voters: 3, sites: map[string]int{"east": 1}},
@@ -109,7 +122,7 @@ func TestFencingTokens_RiseAfterARollbackThatAWitnessReveals(t *testing.T) {
 					if round == 0 && lost > 1000 {
 						t.Fatalf("revisions have jumped to %d after a plain restart", lost)
 					}
-					a.restartVoters(a.RollBackDisk)
+					a.restartVoters(a.RevertDisk)
 					started := time.Now()
 					if token := a.fencingToken(); token <= lost || time.Since(started) < command.MinLockPause {
 						t.Fatalf("token %d follows token %d after %v", token, lost, time.Since(started))
@@ -203,12 +216,13 @@ func TestLockPause_CoversTheHoldersThatAWitnessKnows(t *testing.T) {
 				if late {
 					a.must(a.kill(a.members[1]))
 				}
-				a.restartVoters(a.RollBackDisk)
+				a.restartVoters(a.RevertDisk)
 				if late {
 					a.fencingToken()
 					_, _, err := kv.AdvanceRevision(a.ctx, 0)
 					a.must(err)
 					time.Sleep(40 * time.Second)
+					a.setPause(0)
 					a.must(a.Start(a.ctx, a.members[1].Name))
 				}
 				time.Sleep(90 * time.Second)
@@ -223,7 +237,7 @@ func TestLockPause_CoversTheHoldersThatAWitnessKnows(t *testing.T) {
 				}
 				if witness == "encrypted backup" {
 					a.wantAcquire("long", "", false)
-					time.Sleep(4 * time.Minute)
+					a.setPause(time.Second)
 					a.wantAcquire("unrelated", "", true)
 					if s, _, err := kv.ReplicaStatus(a.ctx); err != nil || !s.LocksUnknown {
 						t.Errorf("the status does not report unknown locks: %+v, %v", s, err)
@@ -231,7 +245,9 @@ func TestLockPause_CoversTheHoldersThatAWitnessKnows(t *testing.T) {
 					return
 				}
 				a.wantAcquire("long", "", false)
+				a.wantAcquire("unrelated", "", late)
 				time.Sleep(3 * time.Minute)
+				a.setPause(time.Second)
 				a.wantAcquire("long", "", !strings.HasSuffix(witness, "edge")) // an edge does not know the TTL
 				a.wantAcquire("endless", "", false)
 				release("endless", endless)
@@ -266,12 +282,13 @@ func TestLockPause_CoversLostLocksThatOutlastTheirKeyOrSession(t *testing.T) {
 				_, err = kv.RevokeSession(a.ctx, a.wantAcquire("revoked", "4m", true))
 				a.must(err)
 				time.Sleep(5 * time.Second)
-				a.restartVoters(a.RollBackDisk)
+				a.restartVoters(a.RevertDisk)
 				time.Sleep(90 * time.Second)
 				a.wantAcquire("deleted/timed", "", false)
 				time.Sleep(2 * time.Minute)
 				a.wantAcquire("revoked", "", false)
 				time.Sleep(2 * time.Minute)
+				a.setPause(time.Second)
 				for key, free := range map[string]bool{"deleted/timed": true, "revoked": true, "deleted/ended": true, "deleted/endless": false} {
 					a.wantAcquire(key, "", free)
 				}
@@ -400,7 +417,7 @@ func TestFencingTokens_RiseOnceACutOffWitnessReturns(t *testing.T) {
 			a.restartVoters(a.Backup)
 			a.lastToken()
 			a.must(a.kill(a.members[3:]...))
-			a.restartVoters(a.RollBackDisk)
+			a.restartVoters(a.RevertDisk)
 			a.fencingToken()
 			a.fill("new/", newWrites)
 			a.startAll()
@@ -416,7 +433,7 @@ func TestFencingTokens_RiseOnceACutOffWitnessReturns(t *testing.T) {
 	}
 }
 
-func TestRollback_LimitsTheJumpsOfAFaultyWitness(t *testing.T) {
+func TestDiskRevert_LimitsTheJumpsOfAFaultyWitness(t *testing.T) {
 	t.Parallel()
 	withPair(t, plan{}, plan{}, func(t *testing.T, a, _ *side) {
 		var at command.PointInTime

@@ -93,11 +93,12 @@ func TestIdleLearner_StaysWithinWANBudget(t *testing.T) {
 	for _, roundTrip := range []time.Duration{2 * time.Millisecond, 40 * time.Millisecond, 600 * time.Millisecond} {
 		t.Run(roundTrip.String(), func(t *testing.T) {
 			withIdleLearner(t, roundTrip, func(t *testing.T, c idleCluster) {
+				time.Sleep(5 * time.Minute) // The connections that it used for joining close.
 				writesBefore, bytesBefore := c.learner.host.WANTraffic()
 				fresh := max(500*time.Millisecond, roundTrip) + 10*time.Millisecond
 				for end := time.Now().Add(window); time.Now().Before(end); time.Sleep(170 * time.Millisecond) {
-					// A proof is as old as its request, and may reuse a confirmation of 100 ms earlier.
-					if m := c.read(); !m.KnownLeader || m.LastContact > fresh || !m.StalenessKnown || m.Staleness > fresh+roundTrip+100*time.Millisecond {
+					// A proof is as old as its request.
+					if m := c.read(); !m.KnownLeader || m.LastContact > fresh || !m.StalenessKnown || m.Staleness > fresh+roundTrip {
 						t.Fatalf("the idle learner is not fresh: %+v", m)
 					}
 					if _, h := c.health(); !h.Healthy {

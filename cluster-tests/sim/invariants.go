@@ -40,9 +40,9 @@ type invariants struct {
 // timeline is the scope in which the invariants hold. A rebuilt cluster, a promoted site and voters
 // that were rolled back together all reuse terms and indexes.
 type timeline struct {
-	cluster   string
-	epoch     uint64
-	rollbacks int64
+	cluster string
+	epoch   uint64
+	reverts int64
 }
 
 type position struct {

@@ -13,37 +13,37 @@ import (
 	"github.com/holdfast-db/holdfast/node"
 )
 
-// noteRollbacks is called before a member starts. If a majority of the voters has been rolled back
+// noteReverts is called before a member starts. If a majority of the voters has been rolled back
 // since the last start, they have forgotten votes and committed entries, so they begin a new
 // timeline. The other members are no longer checked, because they may hold entries of both
-// timelines. The rollback of a minority excuses nothing.
-func (c *Cluster) noteRollbacks() {
+// timelines. The revert of a minority excuses nothing.
+func (c *Cluster) noteReverts() {
 	balance := 0
 	for _, m := range c.members {
-		if m.Voter && m.justRolledBack {
+		if m.Voter && m.justReverted {
 			balance++
 		} else if m.Voter {
 			balance--
 		}
 	}
 	if balance > 0 {
-		c.rollbacks.Add(1)
+		c.reverts.Add(1)
 	}
 	for _, m := range c.members {
-		if balance > 0 && m.justRolledBack {
-			m.rollbacks = c.rollbacks.Load()
+		if balance > 0 && m.justReverted {
+			m.reverts = c.reverts.Load()
 		}
-		m.justRolledBack = false
+		m.justReverted = false
 	}
 }
 
 // observer reports the actions of one process to its cluster's invariants.
 type observer struct {
-	ctx       context.Context // done once the process is stopped or killed
-	c         *Cluster
-	name      string
-	rollbacks int64
-	identity  node.Identity
+	ctx      context.Context // done once the process is stopped or killed
+	c        *Cluster
+	name     string
+	reverts  int64
+	identity node.Identity
 }
 
 // wrap returns components that report to the observer.
@@ -60,7 +60,7 @@ func (o observer) wrap(parts node.Parts) node.Parts {
 // of a killed process run a little longer, but have no effect.
 func (o observer) timeline() (t timeline, checked bool) {
 	cluster, epoch := o.identity.Cluster() // the epoch is 0 while the cluster forms
-	return timeline{cluster, max(epoch, 1), o.rollbacks}, cluster != "" && o.ctx.Err() == nil && o.rollbacks == o.c.rollbacks.Load()
+	return timeline{cluster, max(epoch, 1), o.reverts}, cluster != "" && o.ctx.Err() == nil && o.reverts == o.c.reverts.Load()
 }
 
 // leavesEpoch reports whether the node takes part in a promotion, which applies entries that the

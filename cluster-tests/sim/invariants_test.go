@@ -76,17 +76,17 @@ type discardingFSM struct{ node.FSM }
 
 func (discardingFSM) ApplyBatch([]*raft.Log) []any { return nil }
 
-func TestObserver_ExcusesOnlyPromotionsAndRollbacksOfAMajority(t *testing.T) {
+func TestObserver_ExcusesOnlyPromotionsAndRevertsOfAMajority(t *testing.T) {
 	c := &Cluster{members: (&plan{voters: 3}).members(), invariants: newInvariants()}
 	term := uint64(0)
 	// conflicts starts a member, which applies a new entry at an index that was used before.
-	conflicts := func(name string, p *epochs.Promotion, rolledBack ...string) bool {
-		for _, m := range c.named(rolledBack) {
-			m.justRolledBack = true
+	conflicts := func(name string, p *epochs.Promotion, reverted ...string) bool {
+		for _, m := range c.named(reverted) {
+			m.justReverted = true
 		}
-		c.noteRollbacks()
+		c.noteReverts()
 		term++
-		o := observer{ctx: t.Context(), c: c, name: name, rollbacks: c.member(name).rollbacks}
+		o := observer{ctx: t.Context(), c: c, name: name, reverts: c.member(name).reverts}
 		o.wrap(node.Parts{Identity: fakeIdentity{promotion: p}, FSM: discardingFSM{}}).FSM.ApplyBatch([]*raft.Log{{Index: 1, Term: term}})
 		return c.invariants.takeViolations() != nil
 	}

@@ -49,7 +49,7 @@ func (s *side) mirrorTo(target *side) command.MirrorStatus {
 	return mirrors[0]
 }
 
-func TestLockPause_CoversTheLongestTTLEverUsed(t *testing.T) {
+func TestLockPause_LastsUntilAnOperatorEndsIt(t *testing.T) {
 	t.Parallel()
 	for name, recovery := range map[string]func(a, b *side) *side{
 		"jump":                 func(a, _ *side) *side { a.advanceRevision(); return a },
@@ -63,7 +63,7 @@ func TestLockPause_CoversTheLongestTTLEverUsed(t *testing.T) {
 		"switchover": func(a, b *side) *side {
 			a.wantLock("m/held", 0, true)
 			a.mirrorTo(b)
-			a.mustJob(a.kv.SwitchJob(a.ctx, "m"))
+			a.mustJob(a.kv.SwitchJob(client.AllowEffects(a.ctx, command.EffectBreakLock), "m"))
 			a.awaitJob("m", in(command.JobDone, ""))
 			return b
 		},
@@ -73,24 +73,22 @@ func TestLockPause_CoversTheLongestTTLEverUsed(t *testing.T) {
 				_, err := a.kv.DestroySession(a.ctx, a.wantLock("m/earlier", longLockTTL, true))
 				a.must(err)
 				recovered := recovery(a, b)
-				time.Sleep(longLockTTL + 10*time.Second) // the lock-delay is 15 s
+				time.Sleep(3 * longLockTTL)
 				recovered.wantLock("m/k", 0, false)
-				time.Sleep(10 * time.Second)
+				recovered.setPause(0)
 				recovered.wantLock("m/k", 0, true)
 			})
 		})
 	}
 }
 
-func TestLockPause_OfAHolderWithoutTTLWaitsForAnOperator(t *testing.T) {
+func TestLockPause_OutlastsARestoreOfTheClustersOwnPast(t *testing.T) {
 	t.Parallel()
 	withPair(t, plan{voters: 1}, plan{voters: 1}, func(t *testing.T, a, b *side) {
 		a.wantLock("k", 0, true)
 		b.restoreFrom(a)
 		b.restoreFrom(b)
-		b.advanceRevision()
-		time.Sleep(time.Minute)
-		b.wantLock("k2", 0, true)
+		time.Sleep(longLockTTL)
 		b.wantLock("k", 0, false)
 		for _, length := range []time.Duration{time.Hour, 0} {
 			_, err := b.kv.SetLockPause(b.ctx, length)
@@ -119,12 +117,12 @@ func TestLockPause_AdmitsNoNewHolderToASemaphore(t *testing.T) {
 		a.advanceRevision()
 		list(holder+","+waiter, false)
 		list("", true)
-		time.Sleep(command.MinLockPause + time.Second)
+		a.setPause(0)
 		list(waiter, true)
 	})
 }
 
-func TestSession_GetsItsFullTimeAfterARollback(t *testing.T) {
+func TestSession_GetsItsFullTimeAfterARevert(t *testing.T) {
 	t.Parallel()
 	withPair(t, plan{voters: 1}, plan{}, func(t *testing.T, a, _ *side) {
 		const ttl = time.Minute
@@ -136,7 +134,7 @@ func TestSession_GetsItsFullTimeAfterARollback(t *testing.T) {
 		a.must(a.awaitInSync(recoverTime))
 		_, _, err := a.kv.RenewSession(a.ctx, id)
 		a.must(err)
-		a.restartVoters(a.RollBackDisk)
+		a.restartVoters(a.RevertDisk)
 		a.must(a.awaitInSync(recoverTime))
 		a.advanceRevision()
 		time.Sleep(ttl * 3 / 4)

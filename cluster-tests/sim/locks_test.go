@@ -50,6 +50,7 @@ func withLockCluster(t *testing.T, test func(*testing.T, lockCluster)) {
 		c.members = slices.DeleteFunc(slices.Clone(all), func(m *member) bool { return m.Name == "e2" })
 		s.must(c.startNew(s.ctx))
 		s.must(c.awaitInSync(formTime))
+		s.await(func() string { return unless(c.Ready(s.ctx, "e1"), "e1 is not ready") })
 		c.members = all
 		test(t, lockCluster{s})
 	})
@@ -62,22 +63,18 @@ type contender struct {
 	done    chan struct{} // closed after lock and err are set
 	lock    *client.Lock
 	err     error
-	// responses counts the responses to its requests for the lock.
+	// responses counts the responses to its requests to wait for the lock.
 	responses atomic.Int32
-	// While dead is set, its requests fail. While old is set, the servers seem to have no lock queues.
-	dead, old atomic.Bool
+	// While dead is set, its requests fail.
+	dead atomic.Bool
 }
 
 // RoundTrip implements http.RoundTripper.
 func (w *contender) RoundTrip(r *http.Request) (*http.Response, error) {
-	queued := strings.HasPrefix(r.URL.Path, "/v1/lock/")
 	switch {
 	case w.dead.Load():
 		return nil, io.ErrClosedPipe
-	case queued && w.old.Load():
-		r = r.Clone(r.Context())
-		r.URL.Path = "/v1/unknown"
-	case queued:
+	case r.Method == http.MethodPut && strings.HasPrefix(r.URL.Path, "/v1/lock/"):
 		defer w.responses.Add(1)
 	}
 	return w.cluster.api.Transport.RoundTrip(r)
@@ -241,17 +238,6 @@ func TestLock_PassesWaitersAndHoldersThatAreGone(t *testing.T) {
 			t.Errorf("the lock was passed on too early, or its holder has not noticed the loss: %v", last.err)
 		}
 		c.serveInOrder(11*time.Second, last)
-	})
-}
-
-func TestLock_FallsBackAtServersWithoutQueues(t *testing.T) {
-	withLockCluster(t, func(t *testing.T, c lockCluster) {
-		holder, withdrawn, queued := c.arrive("n1"), c.arrive("n2"), c.arrive("n3")
-		withdrawn.old.Store(true)
-		holder.old.Store(true)
-		time.Sleep(11 * time.Second) // the waiter's first request ends
-		holder.unlock()
-		c.serveInOrder(6*time.Second, queued, withdrawn)
 	})
 }
 

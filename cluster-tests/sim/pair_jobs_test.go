@@ -50,7 +50,7 @@ func TestPairMirror_ReportsLagAndDeliversDeletesAfterOutage(t *testing.T) {
 	})
 }
 
-func TestPairMirror_RecoversFromCompactionRestoreAndRollback(t *testing.T) {
+func TestPairMirror_RecoversFromCompactionRestoreAndRevert(t *testing.T) {
 	short := plan{edit: func(c *agent.Config) { c.History = command.Retention{Age: time.Minute, Changes: 1, Bytes: 1 << 20} }}
 	withPair(t, short, plan{}, func(t *testing.T, a, b *side) {
 		a.write("k=1 old=1")
@@ -61,7 +61,7 @@ func TestPairMirror_RecoversFromCompactionRestoreAndRollback(t *testing.T) {
 		b.must(err)
 		spec := jobTo(command.JobMirror, "m", b.at(""))
 		spec.Replace = true
-		a.begin(spec)
+		a.begin(spec, command.EffectMassDelete)
 		b.awaitKeys("k=1 old=1")
 		comparedSince := func(why string) {
 			t.Helper()
@@ -92,7 +92,7 @@ func TestPairMirror_RecoversFromCompactionRestoreAndRollback(t *testing.T) {
 		a.write("lost=1")
 		b.awaitKeys("k=1 lost=1 old=1")
 		a.net.Block(apart(a.members, b.members))
-		a.restart(func(m *member) { a.must(a.RollBackDisk(a.ctx, m.Name)) })
+		a.restart(func(m *member) { a.must(a.RevertDisk(a.ctx, m.Name)) })
 		a.write("other=1 k=5 k=6")
 		a.net.Block(nil)
 		a.awaitJob("m", in(command.JobFailed, "nothing was deleted"))
@@ -104,7 +104,7 @@ func TestPairMirror_RecoversFromCompactionRestoreAndRollback(t *testing.T) {
 	})
 }
 
-func TestPairMirror_StopsIfCompactionHidesARollback(t *testing.T) {
+func TestPairMirror_StopsIfCompactionHidesARevert(t *testing.T) {
 	short := plan{edit: func(c *agent.Config) { c.History = command.Retention{Age: time.Minute, Changes: 1, Bytes: 1 << 20} }}
 	withPair(t, short, plan{}, func(t *testing.T, a, b *side) {
 		a.begin(jobTo(command.JobMirror, "m", b.at("")))
@@ -112,7 +112,7 @@ func TestPairMirror_StopsIfCompactionHidesARollback(t *testing.T) {
 		a.write("lost=1")
 		b.awaitKeys("lost=1")
 		a.net.Block(apart(a.members, b.members))
-		a.restart(func(m *member) { a.must(a.RollBackDisk(a.ctx, m.Name)) })
+		a.restart(func(m *member) { a.must(a.RevertDisk(a.ctx, m.Name)) })
 		a.write("k=1 k=2 k=3 k=4 k=5 k=6")
 		time.Sleep(2 * time.Minute)
 		a.write("k=7 k")
@@ -268,7 +268,7 @@ func TestPairMirror_KeepsKeysWhenResumedWithWrongCredentials(t *testing.T) {
 		rooted, _, err := b.kv.PutToken(b.ctx, client.Token{Root: "team/"})
 		b.must(err)
 		b.write("m/k=1 team/m/k=other")
-		a.begin(command.JobSpec{ID: "m", Kind: command.JobMirror, From: b.at("m/"), To: []command.Endpoint{{Prefix: "m/"}}})
+		a.begin(command.JobSpec{ID: "m", Kind: command.JobMirror, From: b.at("m/"), To: []command.Endpoint{{Prefix: "m/"}}}, command.EffectExpose)
 		a.awaitKeys("m/k=1")
 		_, err = a.kv.ResumeJob(a.ctx, "m", command.Credentials{Key: "no key"})
 		wantError(t, err, command.ErrInvalidJob, "PEM")

@@ -192,9 +192,9 @@ func jobTo(kind command.JobKind, id string, to command.Endpoint) command.JobSpec
 }
 
 // begin starts a job. For a mirror, it also waits until the mirror has caught up.
-func (s *side) begin(spec command.JobSpec) {
+func (s *side) begin(spec command.JobSpec, accepted ...command.EffectKind) {
 	s.t.Helper()
-	s.mustJob(s.kv.StartJob(s.ctx, spec))
+	s.mustJob(s.kv.StartJob(client.AllowEffects(s.ctx, accepted...), spec))
 	if spec.Kind == command.JobMirror {
 		s.awaitJob(spec.ID, caughtUp)
 	}

@@ -36,6 +36,7 @@ var plantedBugs = []plantedBug{
 	{"answers-before-the-disk", "leader-dies-witnesses-away,power,disks", "journal", []string{"lost", "older"}, true},
 	{"judged-before-the-log", "cut-site", "append", []string{"lost", "incompatible order", "G-single", "G2"}, false},
 	{"transaction-in-steps", "cut-site", "bank", []string{"wrong total"}, false},
+	{"deploy-in-parts", "cut-site,kill-leader", "deploys", []string{"partial deploy"}, false},
 	{"journaled-one-early", "cut-site", "backups", []string{"broken answer"}, false},
 	{"deletes-not-replayed", "cut-site", "backups", []string{"other keys"}, false},
 	{"clock-in-apply", "cut-site", "set", []string{"parted"}, false},

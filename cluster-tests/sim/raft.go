@@ -96,8 +96,8 @@ func (f trackedFSM) ApplyBatch(logs []*raft.Log) []any {
 
 // hostFor returns the environment for a run of a member, with the hooks for faults and invariants.
 func (c *Cluster) hostFor(ctx context.Context, m *member, r *run) agent.Host {
-	c.noteRollbacks()
-	o := observer{ctx: ctx, c: c, name: m.Name, rollbacks: m.rollbacks}
+	c.noteReverts()
+	o := observer{ctx: ctx, c: c, name: m.Name, reverts: m.reverts}
 	delay := slow(r.process, m.hw, &m.syncDelay, c.seed^uint64(m.images))
 	host := agent.Host{Listen: r.process.Listen, Dial: r.process.Dial, Clock: m.clock, Log: m.log}
 	host.Parts = func(parts node.Parts) node.Parts {

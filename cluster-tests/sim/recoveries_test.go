@@ -16,7 +16,6 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/fault"
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
-	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 )
 
@@ -73,8 +72,8 @@ func (x *recoveryRun) run(ctx context.Context) error {
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	defer stop()
-	for _, n := range workload.Members(x.env.Learners()) {
-		watching.Go(func() { freeWithheldLocks(operating, n) })
+	for _, n := range x.env.Members() {
+		watching.Go(func() { endPauses(operating, n) })
 	}
 	err = x.recoverRepeatedly(ctx)
 	run.Stop()
@@ -95,21 +94,19 @@ func (x *recoveryRun) run(ctx context.Context) error {
 	return errors.Join(err, workload.CheckInSync(limited, x.env.Members()), x.c.checkEdges(x.alive, true))
 }
 
-// freeWithheldLocks acts as the operator of a promoted node. Edges report lost locks whose sessions they do not
-// know, and the status shows their indefinite pause once the timed pause has let all holders stop. An edge that has the
-// catalog of lost revisions but not their keys causes a command.UnknownLocksPause, of which a minute is enough here.
-func freeWithheldLocks(ctx context.Context, n *workload.Node) {
-	for ; ctx.Err() == nil; time.Sleep(2 * time.Second) {
-		s, err := n.Status(ctx)
-		if err != nil {
-			continue
-		}
-		left := time.Duration(s.LocksPaused) * time.Millisecond
-		if passed := command.UnknownLocksPause - left; command.IsIndefinite(left) || (time.Minute < passed && passed < 2*time.Minute) {
+// endPauses acts as the operator of a leader. It ends a pause of locks once all earlier holders have stopped.
+func endPauses(ctx context.Context, n *workload.Node) {
+	for began := time.Now(); ctx.Err() == nil; time.Sleep(2 * time.Second) {
+		if s, err := n.Status(ctx); err != nil || s.LocksPaused == 0 {
+			began = time.Now()
+		} else if time.Since(began) > holdersStop {
 			_, _ = n.Do(ctx, http.MethodPost, "/v1/operator/lock-pause", []byte(`{"Length":"0s"}`)) // the next round retries
 		}
 	}
 }
+
+// holdersStop exceeds the TTL and lock-delay of every session in the workloads.
+const holdersStop = time.Minute
 
 // recoverRepeatedly runs each kind of recovery, and requires all workloads to continue afterwards.
 func (x *recoveryRun) recoverRepeatedly(ctx context.Context) error {

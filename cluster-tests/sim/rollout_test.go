@@ -62,7 +62,7 @@ func TestRollout_PausesAfterARestore(t *testing.T) {
 		c.await("bad", func(r command.Rollout) bool { return r.Targets[0].Index != 0 })
 		snapshot, err := c.Save(c.ctx)
 		c.must(err)
-		_, err = c.home.SetSchema(c.ctx, command.Schema{Prefix: "shops/", SchemaRules: command.SchemaRules{Format: "int"}})
+		_, err = c.home.SetSchema(c.ctx, command.Schema{Prefix: "shops/", Format: "int"})
 		c.must(err)
 		_, err = c.home.SetQuota(c.ctx, "shops/", command.QuotaLimits{MaxBytesPerHour: 1})
 		c.must(err)
@@ -183,7 +183,7 @@ func (c *shopCluster) write(prefix, release string) {
 
 func (c *shopCluster) startRollout(name string) {
 	c.eventually(func() error {
-		_, err := c.home.StartRollout(c.ctx, command.RolloutSpec{
+		_, err := c.home.StartRollout(client.AllowEffects(c.ctx, command.EffectOverwrite), command.RolloutSpec{
 			ID: name, From: "release/" + name + "/", To: "shops/{site}/", Sites: []string{"shop-*"}, Waves: []string{"shop-1", "3"}, Bake: rolloutBake.String(),
 		})
 		if errors.Is(err, command.ErrRolloutConflict) { // an earlier attempt has succeeded

@@ -142,10 +142,7 @@ func (x *succession) takeBackup(ctx context.Context) error {
 
 // awaitBackup makes a write, and waits until the continuous backup has it.
 func (x *succession) awaitBackup(ctx context.Context) error {
-	_, meta, err := x.clients.at(x.voters...).Put(ctx, "backed-up", []byte(time.Now().String()), client.Journaled(0, 5*time.Second, "backup"))
-	if err == nil && meta.AwaitTimeout {
-		err = errors.New("the backup lacks the latest write")
-	}
+	_, _, err := x.clients.at(x.voters...).Put(ctx, "backed-up", []byte(time.Now().String()), client.Journaled(0, 5*time.Second, "backup"))
 	return err
 }
 

@@ -284,10 +284,10 @@ func (c *Cluster) Backup(_ context.Context, name string) error {
 	return copyTree(m.cfg.DataDir, c.backup(m))
 }
 
-// RollBackDisk implements fault.Backups.
-func (c *Cluster) RollBackDisk(_ context.Context, name string) error {
+// RevertDisk implements fault.Backups.
+func (c *Cluster) RevertDisk(_ context.Context, name string) error {
 	m := c.member(name)
-	c.rolledBack, m.justRolledBack = true, true
+	c.reverted, m.justReverted = true, true
 	if c.onStateLoss != nil {
 		c.onStateLoss(name) // it serves the old state until its peers reject it
 	}

@@ -3,10 +3,12 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"runtime"
 	"strings"
+	"syscall"
 	"time"
 )
 
@@ -20,18 +22,28 @@ type watchdog struct {
 
 // watch starts the watchdog. If the run reports no progress for stuckAfter, the watchdog panics
 // with the stacks of all goroutines. The returned function stops it.
+//
+// A run with runnable goroutines may just be starved of CPU, for example at a low priority on a busy machine.
+// The watchdog then waits until the process has used another minute of CPU time.
 func (w *watchdog) watch() (stop func()) {
 	w.beats = make(chan string)
 	// The first timer of a process initializes shared state. In a replay, that must not race with the bubble.
 	done, late := make(chan struct{}), time.NewTimer(stuckAfter)
 	go func() {
 		last := "the beginning"
+		var cpuLimit time.Duration // 0 until the run is late
 		for {
 			select {
 			case last = <-w.beats:
+				cpuLimit = 0
 				late.Reset(stuckAfter)
 			case <-late.C:
 				all := string(stacks()) // the summary comes last, so that it survives in the tail of a log
+				cpuLimit = cmp.Or(cpuLimit, cpuTime()+time.Minute)
+				if strings.Contains(all, " [runnable") && cpuTime() < cpuLimit {
+					late.Reset(stuckAfter)
+					continue
+				}
 				panic(fmt.Sprintf("%s\n%s, seed %d: nothing has moved for %v since %s; virtual time waits for:\n%s",
 					all, w.test, w.seed, stuckAfter, last, timeBlockers(all)))
 			case <-done:
@@ -40,6 +52,13 @@ func (w *watchdog) watch() (stop func()) {
 		}
 	}()
 	return func() { close(done) }
+}
+
+// cpuTime returns the CPU time that this process has used.
+func cpuTime() time.Duration {
+	var usage syscall.Rusage
+	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &usage) // cannot fail with these arguments
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 
 // stacks returns the stack traces of all goroutines.

@@ -52,6 +52,7 @@ func testWitness(t *testing.T, witness string, promote bool, distance uint64) {
 		if distance > 0 {
 			_, _, err := a.only(all[0].Name, "").AdvanceRevision(a.ctx, distance)
 			a.must(err)
+			a.setPause(0)
 		}
 		time.Sleep(time.Minute)
 		a.wantAcquire("long", "3m", true)
@@ -75,7 +76,7 @@ func testWitness(t *testing.T, witness string, promote bool, distance uint64) {
 			a.members = append([]*member{seed}, others...) // locks are requested at the first member
 		} else {
 			for _, m := range voters {
-				a.must(a.RollBackDisk(a.ctx, m.Name))
+				a.must(a.RevertDisk(a.ctx, m.Name))
 			}
 			start(voters...)
 		}
@@ -95,6 +96,8 @@ func testWitness(t *testing.T, witness string, promote bool, distance uint64) {
 			a.must(err)
 		}
 		time.Sleep(5 * time.Minute)
+		a.wantAcquire("unknown", "", false)
+		a.setPause(time.Second)
 		a.wantAcquire("endless", "", false)
 		if s, _, err := kv.ReplicaStatus(a.ctx); !strings.Contains(s.WithheldKeys, `"endless"`) || s.UnreachedRevision != 0 {
 			t.Errorf("the status is %+v, %v", s, err)

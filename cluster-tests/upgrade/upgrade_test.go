@@ -1,7 +1,6 @@
 package upgrade
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -15,16 +14,8 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
+	"github.com/holdfast-db/holdfast/internal/testutil/releases"
 )
-
-// firstRelease is the commit of the release at protocol version 2.
-const firstRelease = "cfe687c"
-
-// secondRelease is the commit of the release that introduced ACLs.
-const secondRelease = "ca15011"
-
-// fifthRelease is the commit of the release at protocol version 9.
-const fifthRelease = "9e6862ff"
 
 // upgrade restarts a node with the given binary, which may be newer or older, and waits until the
 // cluster is healthy.
@@ -37,12 +28,12 @@ func upgrade(c *harness.Cluster, n *harness.Node, program string) {
 	c.WaitHealthy(n)
 }
 
-// A running cluster of the release at protocol version 2 is upgraded node by node, with the leader last,
+// A running cluster of the last release is upgraded node by node, with the leader last,
 // and single nodes are downgraded along the way. Clients of the other nodes notice nothing, and no
 // data is lost.
 func TestUpgrade_RollingUpgradeFailsNoRequest(t *testing.T) {
 	t.Parallel()
-	old := harness.Release(t, firstRelease)
+	old := harness.Release(t, releases.Last().Commit)
 	now, err := harness.Binary()
 	if err != nil {
 		t.Fatal(err)
@@ -67,11 +58,6 @@ func TestUpgrade_RollingUpgradeFailsNoRequest(t *testing.T) {
 			restart(n, old)
 		}
 		restart(n, now)
-		if n != leader {
-			c.Expect(n, false, "protocol version 7", "kv", "put", "--ttl", "1h", "expiring", "1")
-			c.Expect(n, false, "protocol version 7", "kv", "incr", "expiring")
-			c.Expect(leader, false, "does not support counters or TTLs", "kv", "incr", "expiring")
-		}
 		if i == 1 || n == leader { // a downgrade works, even after all nodes are upgraded
 			restart(n, old)
 			restart(n, now)
@@ -88,77 +74,6 @@ func TestUpgrade_RollingUpgradeFailsNoRequest(t *testing.T) {
 			}
 		}
 	}
-
-	t.Log("after the first TTL, a downgrade is refused and does no harm")
-	c.Expect(leader, false, "", "kv", "get", "expiring")
-	c.ExpectSoon(leader, true, "", "kv", "put", "--ttl", "1h", "expiring", "1")
-	c.WaitInSync(30 * time.Second)
-	learner := c.Nodes[3]
-	c.Stop(learner)
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-	defer cancel()
-	if out, err := exec.CommandContext(ctx, old, learner.Args...).CombinedOutput(); err == nil || !strings.Contains(string(out), "requires version 8") {
-		t.Errorf("the old release: %v\n%s", err, out)
-	}
-	c.Start(learner)
-	c.WaitReady(learner)
-}
-
-// startReleaseWithACLs runs a binary as three voters and a learner with --acl, and returns the secret
-// of the management token.
-func startReleaseWithACLs(t *testing.T, program string) (c *harness.Cluster, secret string) {
-	t.Helper()
-	c = harness.NewCluster(t, append(slices.Clone(harness.Voters), harness.ThreeSites[3]))
-	c.SkipFinalCheck = true // the final check has no token
-	for _, n := range c.Nodes {
-		n.Bin, n.Args = program, append(n.Args, "--acl")
-		c.Start(n)
-	}
-	for _, n := range c.Nodes {
-		c.WaitReady(n)
-	}
-	var admin struct{ SecretID string }
-	c.Must(json.Unmarshal([]byte(c.Expect(c.Nodes[0], true, "", "acl", "bootstrap", "--json")), &admin))
-	return c, admin.SecretID
-}
-
-func TestUpgrade_TokensWorkThroughEveryNodeAtEveryStep(t *testing.T) {
-	t.Parallel()
-	old := harness.Release(t, secondRelease)
-	c, admin := startReleaseWithACLs(t, old)
-	c.Env = append(c.Env, "HOLDFAST_TOKEN="+admin)
-	useAll := func(step string) {
-		for _, n := range c.Nodes {
-			c.Expect(n, true, "", "kv", "put", step+"/"+n.Name, "1")
-			c.Expect(n, true, "", "lock", "locks/"+n.Name, "--", "true")
-		}
-		c.Expect(c.Nodes[0], true, "", "send", step+"/", "--to", "here/copy/"+step+"/")
-	}
-	east := c.Nodes[3]
-	once := func() string { // sends an idempotent write; returns its status and index
-		req, _ := http.NewRequestWithContext(t.Context(), http.MethodPut, east.API().URL+"/v1/kv/once", nil)
-		req.Header = http.Header{"X-Consul-Token": {admin}, "Idempotency-Key": {"first"}}
-		res, err := http.DefaultClient.Do(req)
-		c.Must(err)
-		defer res.Body.Close()
-		return res.Status + res.Header.Get("X-Consul-Index")
-	}
-	first := once()
-	for _, n := range []*harness.Node{c.Nodes[0], east, c.Nodes[1], c.Nodes[2]} {
-		c.Expect(c.Nodes[0], false, "", "sites", "set", "west", "--read-only")
-		c.ExpectSoon(c.Nodes[0], true, "", "operator", "autopilot", "health")
-		c.Stop(n)
-		n.Bin = c.Bin
-		c.Start(n)
-		c.WaitReady(n)
-		useAll(n.Name)
-	}
-	c.ExpectSoon(c.Nodes[0], true, "west", "sites", "set", "west", "--read-only")
-	useAll("all")
-	if again := once(); again != first {
-		t.Errorf("a write from before the upgrade is repeated: %s, then %s", first, again)
-	}
-	c.ExpectSoon(c.Nodes[0], true, "", "operator", "autopilot", "health") // fails if a replica has diverged
 }
 
 // Each sample holds a data directory written by a voter of the release with that state format. It
@@ -178,7 +93,8 @@ func TestUpgrade_RestoredSamplesKeepTheirSiteLabels(t *testing.T) {
 		t.Run(sample, func(t *testing.T) {
 			c := harness.NewCluster(t, harness.Voters[:1])
 			n := c.Nodes[0]
-			c.Expect(n, true, "restored", "restore", "--from", "../testdata/"+sample, "--data-dir", n.Data, "--node", n.Name, "--site", n.Site)
+			c.Expect(n, true, "restored", "restore", "--from", "../testdata/"+sample, "--data-dir", n.Data, "--node", n.Name, "--site", n.Site,
+				"--allow", "overwrite") // the source had a journal, which may have later writes
 			c.Start(n)
 			c.WaitReady(n)
 			c.Expect(n, true, "blue", "kv", "get", "app/colour")
@@ -248,25 +164,4 @@ func resetExpires(now, was any) {
 			a["Expires"] = b["Expires"]
 		}
 	}
-}
-
-// A move records its purpose, which a member of protocol version 9 does not know.
-func TestUpgrade_MovesKeepMixedReplicasEqual(t *testing.T) {
-	t.Parallel()
-	c := harness.StartCluster(t, harness.Voters, harness.WithBinary(harness.Release(t, fifthRelease)))
-	now, err := harness.Binary()
-	c.Must(err)
-	c.Bin = now
-	for _, n := range c.Nodes {
-		upgrade(c, n, now)
-		c.Wait(time.Minute, n.Name+" leads", func() bool {
-			_, _, _, _ = harness.Call(t.Context(), n, http.MethodPost, "/v1/operator/raft/transfer-leader?id="+n.Name, nil)
-			return c.WaitLeader() == n
-		})
-		c.Expect(n, true, "", "kv", "put", n.Name+"/k", "1")
-		c.Expect(n, true, "", "send", n.Name+"/", "--to", "here/moved/"+n.Name+"/", "--mode", "move", "--yes", "--reason", "ticket 42")
-		c.WaitInSync(30 * time.Second)
-		c.ExpectSoon(n, true, "", "operator", "autopilot", "health") // fails if a replica has diverged
-	}
-	c.Expect(c.Nodes[0], true, `"Purpose"`, "kv", "history", "--json", "moved/"+c.Nodes[2].Name+"/k")
 }

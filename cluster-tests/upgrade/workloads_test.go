@@ -9,42 +9,36 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
-	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/releases"
 )
 
-// An upgrade may change nothing, so the ordinary checkers apply. With the first release, the queues become
-// available while Consul's clients are using the same locks.
+// oldestRolling is the first release from which a cluster upgrades node by node.
+const oldestRolling = "86617af0"
+
+// An upgrade may change nothing, so the ordinary checkers apply.
 func TestUpgrade_WorkloadsKeepTheirGuarantees(t *testing.T) {
 	t.Parallel()
-	t.Run(firstRelease, func(t *testing.T) {
-		upgradeUnderLoad(t, harness.Release(t, firstRelease), []string{"queues acquire", "feeds edit"})
-	})
-	for _, release := range releases.All {
-		if release.Level < command.LevelExpiry {
-			continue // it lacks some of these workloads
-		}
-		t.Run(release.Commit, func(t *testing.T) {
-			upgradeUnderLoad(t, harness.Release(t, release.Commit), workload.CrossedWrites, workload.NewExpiry(), workload.NewIncrements())
-		})
+	for _, commit := range []string{oldestRolling, releases.Last().Commit} {
+		t.Run(commit, func(t *testing.T) { upgradeUnderLoad(t, harness.Release(t, commit)) })
 	}
 }
 
-// upgradeUnderLoad upgrades a cluster node by node. The given writes must succeed after each step, and under
+// upgradeUnderLoad upgrades a cluster node by node. Writes must succeed after each step, and under
 // a leader of each version while the voters are mixed.
-func upgradeUnderLoad(t *testing.T, old string, writes []string, more ...workload.Workload) {
+func upgradeUnderLoad(t *testing.T, old string) {
 	c := harness.StartCluster(t, append(slices.Clone(harness.Voters), harness.ThreeSites[3]), harness.WithBinary(old), harness.WithFlags(harness.ShortSessions...))
 	now, err := harness.Binary()
 	c.Must(err)
 	c.Bin = now // for the CLI
 	env := c.SeenByClients(history.New())
 	env.Clients, env.Think = 3, 100*time.Millisecond
-	run, err := workload.Start(t.Context(), env, append(more, workload.NewLocks(), workload.NewQueues(), workload.NewCounter(), workload.NewFeeds())...)
+	run, err := workload.Start(t.Context(), env,
+		workload.NewExpiry(), workload.NewIncrements(), workload.NewLocks(), workload.NewQueues(), workload.NewCounter(), workload.NewFeeds())
 	c.Must(err)
 	defer run.Stop()
 	await := func(more ...string) {
 		t.Helper()
-		c.Must(env.AwaitWrites(t.Context(), slices.Concat(writes, more, []string{"locks write", "counter write"})...))
+		c.Must(env.AwaitWrites(t.Context(), slices.Concat(workload.CrossedWrites, more, []string{"locks write", "counter write"})...))
 	}
 	await()
 	for i, n := range []*harness.Node{c.Nodes[0], c.Nodes[3], c.Nodes[1], c.Nodes[2]} {

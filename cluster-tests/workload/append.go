@@ -36,7 +36,7 @@ type Append struct {
 const (
 	// listSlots is the number of lists in use at a time. Every second one is a tree list.
 	listSlots = 6
-	// listLength is the approximate number of elements after which a list is retired. Lists are
+	// listLength is the approximate number of elements after which a list is replaced. Lists are
 	// kept short because every read returns the whole list.
 	listLength = 24
 
@@ -146,7 +146,7 @@ func (w *Append) someLists(r *rand.Rand) (lists []string) {
 	return lists
 }
 
-// next allocates a new element for a list, and retires the list if it is full.
+// next allocates a new element for a list, and replaces the list if it is full.
 func (w *Append) next(list string) int {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -103,7 +103,7 @@ func (b *Backups) Setup(ctx context.Context, e *Env) error {
 			return nil
 		}
 		if !retry.Sleep(ctx, 50*time.Millisecond) {
-			return fmt.Errorf("the journal does not come level: %d %q, %v", a.Status, a.Body, err)
+			return fmt.Errorf("the journal does not catch up: %d %q, %v", a.Status, a.Body, err)
 		}
 	}
 }
@@ -143,9 +143,13 @@ func (b *Backups) write(ctx context.Context, e *Env, n *Node, id int, w backupWr
 	p := e.History.Call(history.Op{Workload: b.Name(), Client: id, Node: n.Name, Name: "write", In: w})
 	a, err := n.Do(ctx, http.MethodPut, path, fmt.Appendf(nil,
 		`[{"KV":{"Verb":"delete","Key":%q}},{"KV":{"Verb":"set","Key":%q,"Value":%s}},{"KV":{"Verb":"set","Key":%q}}]`, w.Deletes, w.Sets, value, backupTraces+w.Name))
+	confirmed := waits && a.Status == http.StatusOK
+	if a.Header.Get("X-Holdfast-Await") == "timeout" && a.Status == http.StatusGatewayTimeout {
+		a.Status = http.StatusOK // the write is committed
+	}
 	return recordOutcome(p, a, err, func(a Response) (any, error) {
 		index, err := a.Index()
-		out := backupWritten{index, a.Header.Get("X-Holdfast-Journaled") != ""}
+		out := backupWritten{index, confirmed}
 		if out.Journaled {
 			c, _ := journal.List(ctx, journaltest.With(b.files.Files()))
 			if !slices.ContainsFunc(c.Spans, func(s journal.Span) bool { return s.First().Revision <= index && index <= s.Last.Revision }) {
@@ -200,8 +204,8 @@ func (b *Backups) Finish(ctx context.Context, e *Env) error {
 
 func restoreRevision(ctx context.Context, r *journal.Reader, s *journal.Span, revision uint64) (restoredRevision, error) {
 	m := restoredRevision{revision, s.Bases[0].From, s.First().Revision, map[string]uint64{}, map[string]string{}}
-	p := journal.Point{Span: s}
-	p.Revision = revision
+	p := journal.Point{Span: s,
+		Revision: revision}
 	var snapshot bytes.Buffer
 	if _, err := r.WriteSnapshot(ctx, &snapshot, p, new("backups/"), nil, disk.Scratch{}); err != nil {
 		return m, err

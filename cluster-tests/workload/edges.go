@@ -77,7 +77,7 @@ func edgesSettled(ctx context.Context, member *Node, edges []*Node) error {
 		switch s, err := n.Status(ctx); {
 		case err != nil:
 			return fmt.Errorf("%s: %w", n, err)
-		case s.Status != "level" || !slices.Equal(s.Edge.Subset, subset):
+		case s.Status != command.ReplicaCaughtUp || !slices.Equal(s.Edge.Subset, subset):
 			return fmt.Errorf("%s should hold %v, and has the status %+v", n, subset, s)
 		case len(s.Edge.Path) == 1:
 			links[n.Site] = append(links[n.Site], n.Name)
@@ -101,7 +101,7 @@ func subsetOf(ctx context.Context, member *Node, site string) (command.Subset, e
 	if err != nil {
 		return nil, fmt.Errorf("site policies at %s: %.200q: %w", member, a.Body, err)
 	}
-	return policies.For(site).Subset(site), nil
+	return policies.Select(site, nil).Subset(site), nil
 }
 
 // list returns the entries under a prefix, and the node's revision.

@@ -18,20 +18,20 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// Feeds is a workload that follows the changes under some prefixes. Some followers request one page
+// Feeds is a workload that follows the changes under some prefixes. Some subscribers request one page
 // of changes after another. Others use streams, which they resume with the ID of the last event.
-// Followers switch nodes from time to time, and whenever a node fails.
+// Subscribers switch nodes from time to time, and whenever a node fails.
 //
 // It checks that:
 //
-//   - A follower receives each change exactly once and in order, whichever nodes it uses.
+//   - A subscriber receives each change exactly once and in order, whichever nodes it uses.
 //   - The changes are exactly the acknowledged writes, each at its index and with the correct
 //     previous version.
 //   - A change has the same event ID at all nodes.
 //   - The initial listing of a stream is the state at a single index.
-//   - A follower is told that history was compacted only if it really fell behind. It then starts
+//   - A subscriber is told that history was compacted only if it really fell behind. It then starts
 //     over.
-type Feeds struct{ followers []*follower }
+type Feeds struct{ subscribers []*subscriber }
 
 // NewFeeds returns a new Feeds workload.
 func NewFeeds() *Feeds { return &Feeds{} }
@@ -64,13 +64,13 @@ type Event struct {
 // StreamEvents is the Op.Out of a stream: the events received until it was closed.
 type StreamEvents struct{ Events []Event }
 
-// follower follows one prefix, with either a stream or pages.
-type follower struct {
+// subscriber follows one prefix, with either a stream or pages.
+type subscriber struct {
 	id     int
 	r      *rand.Rand
 	in     Follow
 	stream bool
-	// over is set once the follower has seen the final change.
+	// over is set once the subscriber has seen the final change.
 	over bool
 }
 
@@ -79,10 +79,10 @@ func (*Feeds) Setup(context.Context, *Env) error { return nil }
 
 // Clients implements Workload.
 func (w *Feeds) Clients(ctx context.Context, e *Env) {
-	writers, followers := max(1, e.Clients/2), max(4, e.Clients)
-	for i := range followers {
+	writers, subscribers := max(1, e.Clients/2), max(4, e.Clients)
+	for i := range subscribers {
 		id := writers + i
-		f := &follower{id: id, r: e.Rand(w.Name(), id), stream: i%4 != 0, in: Follow{Prefix: "feeds/", From: 1}}
+		f := &subscriber{id: id, r: e.Rand(w.Name(), id), stream: i%4 != 0, in: Follow{Prefix: "feeds/", From: 1}}
 		if i%2 == 1 {
 			f.in.Prefix = fmt.Sprintf("feeds/%d/", i%feedDirs)
 		}
@@ -92,14 +92,14 @@ func (w *Feeds) Clients(ctx context.Context, e *Env) {
 				f.in.After = "0" // resume from the very beginning
 			}
 		}
-		w.followers = append(w.followers, f)
+		w.subscribers = append(w.subscribers, f)
 	}
-	e.each(writers+followers, func(id int) {
+	e.each(writers+subscribers, func(id int) {
 		if id < writers {
 			w.write(ctx, e, id)
 			return
 		}
-		f := w.followers[id-writers]
+		f := w.subscribers[id-writers]
 		for ctx.Err() == nil {
 			if !f.follow(ctx, e, e.Nodes[f.r.IntN(len(e.Nodes))]) {
 				retry.Sleep(ctx, time.Duration(20+f.r.IntN(100))*time.Millisecond)
@@ -147,7 +147,7 @@ func (w *Feeds) write(ctx context.Context, e *Env, id int) {
 
 // follow follows the prefix at one node for a random time. ok is false if the node failed to
 // respond.
-func (f *follower) follow(ctx context.Context, e *Env, n *Node) (ok bool) {
+func (f *subscriber) follow(ctx context.Context, e *Env, n *Node) (ok bool) {
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(200+f.r.IntN(4000))*time.Millisecond)
 	defer cancel()
 	if f.stream {
@@ -160,7 +160,7 @@ func (f *follower) follow(ctx context.Context, e *Env, n *Node) (ok bool) {
 }
 
 // list requests the next page of changes.
-func (f *follower) list(ctx context.Context, e *Env, n *Node) (ok bool) {
+func (f *subscriber) list(ctx context.Context, e *Env, n *Node) (ok bool) {
 	p := e.History.Call(history.Op{Workload: "feeds", Client: f.id, Node: n.Name, Name: "list", In: f.in})
 	more := fmt.Sprintf("limit=%d&wait=%dms", 1+f.r.IntN(60), f.r.IntN(1500))
 	a, err := n.Do(ctx, http.MethodGet, changesPath(f.in.Prefix, f.in.From, more), nil)
@@ -181,8 +181,8 @@ func (f *follower) list(ctx context.Context, e *Env, n *Node) (ok bool) {
 	}, http.StatusGone) == history.Decided
 }
 
-// saw sets f.over if c is the final change under the follower's prefix.
-func (f *follower) saw(c Change) {
+// saw sets f.over if c is the final change under the subscriber's prefix.
+func (f *subscriber) saw(c Change) {
 	f.over = f.over || (string(c.KV.Value) == last && (f.in.Prefix != "feeds/" || c.KV.Key == lastFed(feedDirs-1)))
 }
 
@@ -190,7 +190,7 @@ func (f *follower) saw(c Change) {
 func lastFed(dir int) string { return fmt.Sprintf("feeds/%d/last", dir) }
 
 // read reads a random number of events from a stream, or fewer if the stream ends or ctx is done.
-func (f *follower) read(ctx context.Context, e *Env, n *Node) (ok bool) {
+func (f *subscriber) read(ctx context.Context, e *Env, n *Node) (ok bool) {
 	f.in.AtEdge = n.Edge
 	p := e.History.Call(history.Op{Workload: "feeds", Client: f.id, Node: n.Name, Name: "stream", In: f.in})
 	path := n.URL + "/v1/changes/" + f.in.Prefix + "?stream"
@@ -264,7 +264,7 @@ func (f *follower) read(ctx context.Context, e *Env, n *Node) (ok bool) {
 }
 
 // Finish implements Workload. It writes a final change under each prefix, and waits for all
-// followers to receive it.
+// subscribers to receive it.
 func (w *Feeds) Finish(ctx context.Context, e *Env) error {
 	for d := range feedDirs {
 		if err := e.editUntilDone(ctx, w.Name(), Edit{Target: lastFed(d), Value: last}); err != nil {
@@ -273,8 +273,8 @@ func (w *Feeds) Finish(ctx context.Context, e *Env) error {
 	}
 	limited, cancel := context.WithTimeout(ctx, 4*expirySlack)
 	defer cancel()
-	e.each(len(w.followers), func(i int) {
-		f := w.followers[i]
+	e.each(len(w.subscribers), func(i int) {
+		f := w.subscribers[i]
 		for j := i; limited.Err() == nil && !f.over; j++ {
 			if !f.follow(limited, e, e.Nodes[j%len(e.Nodes)]) {
 				retry.Sleep(limited, 100*time.Millisecond)
@@ -295,14 +295,14 @@ func (w *Feeds) Check(ops []history.Op) []Anomaly {
 	if past.whole() {
 		found = append(found, past.predecessors()...)
 	}
-	j := &feedChecker{past: past, ids: map[string]string{}, under: map[string][]Change{}, followers: map[int]*followed{}}
+	j := &feedChecker{past: past, ids: map[string]string{}, under: map[string][]Change{}, subscribers: map[int]*followed{}}
 	for _, o := range ops {
 		if o.Name == "last" && o.Out == false {
-			found = append(found, anomaly("never came", "the last change was acknowledged, and a follower did not get it", o))
+			found = append(found, anomaly("never came", "the last change was acknowledged, and a subscriber did not get it", o))
 		}
 		if in, ok := o.In.(Follow); ok && o.Outcome == history.Decided {
 			if kind, text := j.check(o, in); kind != "" {
-				j.followers[o.Client].lost = true // avoid follow-up anomalies
+				j.subscribers[o.Client].lost = true // avoid follow-up anomalies
 				found = append(found, anomaly(kind, text, short(o)))
 			}
 		}
@@ -321,19 +321,19 @@ func short(o history.Op) history.Op {
 	return o
 }
 
-// feedChecker checks the changes that followers received against the log.
+// feedChecker checks the changes that subscribers received against the log.
 type feedChecker struct {
-	past      *keyHistory
-	ids       map[string]string // event ID by index and key
-	under     map[string][]Change
-	followers map[int]*followed
+	past        *keyHistory
+	ids         map[string]string // event ID by index and key
+	under       map[string][]Change
+	subscribers map[int]*followed
 }
 
-// followed is the checker's view of one follower's position.
+// followed is the checker's view of one subscriber's position.
 type followed struct {
 	placed, lost bool
-	rest         []Change // logged changes under the prefix that the follower has not received yet
-	index        uint64   // the follower has received all changes before this index
+	rest         []Change // logged changes under the prefix that the subscriber has not received yet
+	index        uint64   // the subscriber has received all changes before this index
 	k            int      // position of the last change received within index, or -1 for all
 	listed       []Entry  // entries of an initial listing that is still in progress
 	listedAt     string
@@ -353,18 +353,18 @@ func (j *feedChecker) changes(prefix string, from uint64) []Change {
 	return all[sort.Search(len(all), func(i int) bool { return all[i].Index >= from }):]
 }
 
-// place positions a follower just before the index from.
+// place positions a subscriber just before the index from.
 func (j *feedChecker) place(f *followed, prefix string, from uint64) {
 	f.placed, f.rest, f.index, f.k = true, j.changes(prefix, from), from-1, -1
 }
 
-// check advances a follower by one request. It returns the kind and description of an anomaly, or
+// check advances a subscriber by one request. It returns the kind and description of an anomaly, or
 // two empty strings.
 func (j *feedChecker) check(o history.Op, in Follow) (kind, text string) {
-	f := j.followers[o.Client]
+	f := j.subscribers[o.Client]
 	if f == nil {
 		f = &followed{}
-		j.followers[o.Client] = f
+		j.subscribers[o.Client] = f
 	}
 	if f.lost {
 		return "", ""
@@ -409,7 +409,7 @@ func (j *feedChecker) page(f *followed, in Follow, p Page) (kind, text string) {
 	return j.gotAll(f, p.Next-1, -1)
 }
 
-// gotAll checks a response which claims that the follower has all changes up to position k of an
+// gotAll checks a response which claims that the subscriber has all changes up to position k of an
 // index. A k of -1 means the whole index.
 func (j *feedChecker) gotAll(f *followed, index uint64, k int) (kind, text string) {
 	switch {
@@ -486,7 +486,7 @@ func (j *feedChecker) event(f *followed, in Follow, e Event) (kind, text string)
 	return kind, text
 }
 
-// next checks that c is the next change that the follower should receive.
+// next checks that c is the next change that the subscriber should receive.
 func (j *feedChecker) next(f *followed, prefix string, c Change) (kind, text string) {
 	switch {
 	case c.Index < j.past.From:

@@ -22,7 +22,7 @@ func TestFeedsCheck_FindsEachAnomaly(t *testing.T) {
 	all := []Event{first.event(0), second[0].event(0), second[1].event(1), third.event(0)}
 	from := func(after string) Follow { return Follow{Prefix: "feeds/", After: after} }
 	init := Follow{Prefix: "feeds/", Init: true}
-	// All requests of a follower come from one client.
+	// All requests of a subscriber come from one client.
 	type answer struct {
 		in  Follow
 		out any
@@ -30,7 +30,7 @@ func TestFeedsCheck_FindsEachAnomaly(t *testing.T) {
 	listed := func(c Change, at uint64) Event {
 		return Event{ID: fmt.Sprintf("%d@%s", at, c.KV.Key), Name: "put", Change: c}
 	}
-	sync := func(at uint64) Event { return Event{ID: fmt.Sprint(at), Name: "sync", Change: Change{Index: at}} }
+	sync := func(at uint64) Event { return Event{ID: fmt.Sprint(at), Name: "sync", Index: at} }
 	for _, c := range []struct {
 		name    string
 		answers []answer
@@ -88,7 +88,7 @@ func TestFeedsCheck_FindsEachAnomaly(t *testing.T) {
 		}{{true, 9, true}, {true, 0, false}, {false, 9, false}} {
 			j := feedChecker{past: &keyHistory{}}
 			j.past.From = 3
-			ended := Event{Name: "compacted", Oldest: 3, Change: Change{Index: c.revision}}
+			ended := Event{Name: "compacted", Oldest: 3, Index: c.revision}
 			if kind, _ := j.event(&followed{placed: true, index: 5}, Follow{AtEdge: c.atEdge}, ended); (kind == "") != c.accepted {
 				t.Errorf("%+v: got the anomaly %q", c, kind)
 			}

@@ -10,6 +10,7 @@ var Guarantees = map[string]string{
 	"append":     "Strict serializability: no G0, G1, G-single or G2 anomaly, and no violation of real-time order",
 	"bank":       "A read sees one revision; the total is constant; no account is overdrawn",
 	"longfork":   "Of any two reads, one sees everything that the other sees",
+	"deploys":    "A read sees one whole release; a deploy with a revision replaces the release that it has read",
 	"locks":      "A lock has one holder, and only it writes; TTLs, lock-delays and LockIndex work as documented",
 	"queues":     "No second holder while the first relies on its lock; fencing tokens rise; keys end with their sessions",
 	"semaphores": "The holders never exceed the limit; sessions work as documented",

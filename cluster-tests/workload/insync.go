@@ -94,7 +94,7 @@ func AwaitInSync(ctx context.Context, nodes []*Node) (Status, error) {
 			last = fmt.Errorf("revisions of %v: %+v", nodes, all)
 		}
 		if ctx.Err() != nil {
-			return Status{}, fmt.Errorf("not level: %w", last)
+			return Status{}, fmt.Errorf("not caught up: %w", last)
 		}
 		retry.Sleep(ctx, 20*time.Millisecond)
 	}

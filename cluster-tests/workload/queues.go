@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"net/http"
 	"slices"
 	"strings"
@@ -39,9 +38,52 @@ const presenceFolder = "queues/present/"
 
 // Clients implements Workload.
 func (w *Queues) Clients(ctx context.Context, e *Env) {
-	e.holders(ctx, w.Name(), max(4, e.Clients), func(r *rand.Rand) Session {
-		return Session{TTL: w.ttl * time.Duration(1+r.IntN(2)), LockDelay: w.ttl * time.Duration(r.IntN(3)), Behavior: []string{"release", "delete"}[r.IntN(2)]}
-	}, (*holder).compete)
+	e.each(max(4, e.Clients), func(id int) {
+		for c := e.sessionClient(w.Name(), id); ctx.Err() == nil; e.Pause(ctx, c.r) {
+			s := Session{
+				TTL: w.ttl * time.Duration(1+c.r.IntN(2)), LockDelay: w.ttl * time.Duration(c.r.IntN(3)), Behavior: []string{"release", "delete"}[c.r.IntN(2)],
+			}
+			if c.queues() && s.Behavior == "release" {
+				c.competeAtOnce(ctx, s)
+			} else if h, ok := c.hold(ctx, s); ok {
+				h.compete(ctx)
+			}
+		}
+	})
+}
+
+// queues reports whether the client uses the queues of locks, and not Consul's acquire.
+func (c *sessionClient) queues() bool { return c.id%2 == 0 }
+
+// competeAtOnce is like compete, but creates the session with its first request for the lock, as the Go client does.
+// The history has that request as two operations.
+func (c *sessionClient) competeAtOnce(ctx context.Context, s Session) {
+	id := fmt.Sprintf("%08x-0000-4000-8000-%012x", c.id, c.r.Uint64()>>16)
+	g := LockRequest{queuedLocks[c.r.IntN(len(queuedLocks))], id, c.value("held")}
+	n, release, ok := c.e.Pick(ctx, c.r, c.e.Nodes)
+	if !ok {
+		return
+	}
+	creation := c.e.History.Call(history.Op{Workload: c.name, Client: c.id, Node: n.Name, Name: "session", In: s})
+	attempt := c.e.History.Call(history.Op{Workload: c.name, Client: c.id, Node: n.Name, Name: "lock", In: g})
+	a, err := n.Do(ctx, http.MethodPost, "/v1/lock/"+g.Key+"?session="+id, c.describe(s, []byte(g.Value)))
+	release()
+	created := false
+	recordOutcome(creation, a, err, func(a Response) (any, error) {
+		index, err := a.Index()
+		created = err == nil
+		return CreatedSession{ID: id, Index: index}, err
+	})
+	held := recordGrant(attempt, a, err)
+
+	c.last, c.nodes = n, c.e.Nodes
+	c.avoidOtherEdges()
+	h := &holder{sessionClient: c, Session: s, session: id, renewed: creation.Called()}
+	if created {
+		h.takeTurn(ctx, g, held)
+	} else {
+		h.askQueue(ctx, "unlock", http.MethodDelete, LockRequest{Key: g.Key, Session: id}, "")
+	}
 }
 
 // compete waits for a lock, holds it for a while, and gives it up.
@@ -49,8 +91,17 @@ func (h *holder) compete(ctx context.Context) {
 	if h.Behavior == "delete" && h.grab(ctx, "acquire", LockRequest{presenceFolder + h.session, h.session, "present"}).Gone {
 		return
 	}
-	g, queued := LockRequest{queuedLocks[h.r.IntN(len(queuedLocks))], h.session, h.value("held")}, h.id%2 == 0
-	for got := h.tryLock(ctx, g, queued); !got.OK; got = h.tryLock(ctx, g, queued) {
+	h.takeTurn(ctx, LockRequest{queuedLocks[h.r.IntN(len(queuedLocks))], h.session, h.value("held")}, false)
+}
+
+// takeTurn waits for the lock of g unless it is already held, holds it for a while, and gives it up.
+func (h *holder) takeTurn(ctx context.Context, g LockRequest, held bool) {
+	queued := h.queues()
+	for !held {
+		got := h.tryLock(ctx, g, queued)
+		if held = got.OK; held {
+			break
+		}
 		if got.Gone || !retry.Sleep(ctx, slowPace) || !h.keep(ctx) || h.r.IntN(40) == 0 { // some waiters die
 			return
 		}
@@ -82,13 +133,19 @@ func (h *holder) tryLock(ctx context.Context, g LockRequest, queued bool) LockRe
 // askQueue sends a request to the queue of a lock, and reports whether the response was true.
 func (h *holder) askQueue(ctx context.Context, name, method string, g LockRequest, query string) (ok bool) {
 	h.ask(ctx, name, g, method, "/v1/lock/"+g.Key+"?session="+g.Session+query, []byte(g.Value), func(p *history.Pending, a Response, err error) {
-		recordOutcome(p, a, err, func(a Response) (any, error) {
-			if ok = a.True(); !ok {
-				return LockResult{}, nil
-			}
-			index, err := a.Index()
-			return LockResult{OK: true, Index: index}, err
-		})
+		ok = recordGrant(p, a, err)
+	})
+	return ok
+}
+
+// recordGrant records the outcome of a request to the queue of a lock, and reports whether the response was true.
+func recordGrant(p *history.Pending, a Response, err error) (ok bool) {
+	recordOutcome(p, a, err, func(a Response) (any, error) {
+		if ok = a.True(); !ok {
+			return LockResult{}, nil
+		}
+		index, err := a.Index()
+		return LockResult{OK: true, Index: index}, err
 	})
 	return ok
 }

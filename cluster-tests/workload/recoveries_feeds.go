@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
 )
 
-// checkAcross requires a follower to be told to start over if and only if a restore has discarded the history
-// after its position, or a promotion has lost that position. To a follower, an undo is an ordinary write.
+// checkAcross requires a subscriber to be told to start over if and only if a restore has discarded the history
+// after its position, or a promotion has lost that position. To a subscriber, an undo is an ordinary write.
 func (*Feeds) checkAcross(ops []history.Op, past timeline) []Anomaly {
 	final, _, found := agreedLog(ops)
 	known := knownChanges{past: past, logs: []Log{final}, changes: map[changeID]Change{}}
@@ -32,7 +32,7 @@ func (*Feeds) checkAcross(ops []history.Op, past timeline) []Anomaly {
 			}
 		}
 		if o.Name == "last" && o.Out == false {
-			found = append(found, anomaly("never came", "the last change was acknowledged, and a follower did not get it", o))
+			found = append(found, anomaly("never came", "the last change was acknowledged, and a subscriber did not get it", o))
 		}
 	}
 	all := stretches(ops)
@@ -53,19 +53,19 @@ func (*Feeds) checkAcross(ops []history.Op, past timeline) []Anomaly {
 	return append(found, broken(ops)...)
 }
 
-// stretch is what a follower has received, over any number of requests, without starting over.
+// stretch is what a subscriber has received, over any number of requests, without starting over.
 type stretch struct {
 	prefix string
-	// The follower began after revision after. It has all changes up to complete, and some of reached.
+	// The subscriber began after revision after. It has all changes up to complete, and some of reached.
 	after, complete, reached uint64
 	listed                   map[string]Entry // the initial listing, or nil
 	changes                  []Change
 	op                       history.Op // the last request
-	reset                    bool       // op told the follower to start over
+	reset                    bool       // op told the subscriber to start over
 	opened                   uint64     // the node's revision when the stream of op began
 }
 
-// stretches divides the responses that each follower has received into stretches.
+// stretches divides the responses that each subscriber has received into stretches.
 func stretches(ops []history.Op) (all []*stretch) {
 	current, listings := map[int]*stretch{}, map[int][]Entry{}
 	for _, o := range ops {
@@ -133,7 +133,7 @@ func (t timeline) checkReset(s *stretch) (kind, text string) {
 		sawLost := t.lostBy(s.after) == r || t.lostBy(s.reached) == r || slices.ContainsFunc(s.changes, func(c Change) bool { return t.lostBy(c.Index) == r })
 		needed := sawLost || (r.Kind == Restore && s.after < r.At)
 		if needed && s.reached >= r.At {
-			return "not told to start over", fmt.Sprint("the follower continued past the ", r)
+			return "not told to start over", fmt.Sprint("the subscriber continued past the ", r)
 		}
 		// An edge ends all of its streams when it replaces its own history.
 		atEdge := r.Kind != Undo && s.op.In.(Follow).AtEdge && s.opened < r.At
@@ -153,7 +153,7 @@ type changeID struct {
 func (c Change) id() changeID { return changeID{c.Index, c.KV.Key} }
 
 // knownChanges holds the changes of all revisions, including discarded ones. No log covers the last revisions
-// before a restore, or those that a promotion has lost, so these are known only from writers and followers.
+// before a restore, or those that a promotion has lost, so these are known only from writers and subscribers.
 type knownChanges struct {
 	past    timeline
 	logs    []Log

@@ -25,7 +25,7 @@ func stateOf(keys ...StoredKey) State {
 }
 
 func stored(key, value string, modified uint64) StoredKey {
-	return StoredKey{Entry: Entry{Key: key, Value: []byte(value), ModifyIndex: modified}}
+	return StoredKey{Key: key, Value: []byte(value), ModifyIndex: modified}
 }
 
 type script []func(*testHistory)
@@ -92,7 +92,7 @@ func TestRecoveries_Check(t *testing.T) {
 }
 
 func TestRecovery_IsCrossedOnlyIfItAffectsAllWorkloads(t *testing.T) {
-	keys := []StoredKey{stored("expiry/a", "", 5), stored(sequenceKey, "1", 5), stored("feeds/a", "", 5), {Entry: Entry{Key: queuedLocks[0], Session: "s"}}}
+	keys := []StoredKey{stored("expiry/a", "", 5), stored(sequenceKey, "1", 5), stored("feeds/a", "", 5), {Key: queuedLocks[0], Session: "s"}}
 	if !recovered(Undo, keys...)[0].Crossed() {
 		t.Error("an undo of all keys does not count")
 	}
@@ -174,7 +174,7 @@ func TestIncrements_CheckAcross(t *testing.T) {
 func TestFeeds_CheckAcross(t *testing.T) {
 	version := func(index uint64) StoredKey { return stored("feeds/k", fmt.Sprint(index), index) }
 	put := func(index uint64) Event {
-		return Event{ID: fmt.Sprint(index, ".0"), Name: "put", Change: Change{Index: index, Op: "put", KV: version(index).Entry}}
+		return Event{ID: fmt.Sprint(index, ".0"), Name: "put", Index: index, Op: "put", KV: version(index).Entry}
 	}
 	write := func(index uint64) func(*testHistory) {
 		return func(h *testHistory) { h.op(0, 1, "edit", []Edit{{Target: "feeds/k", Value: fmt.Sprint(index)}}, index) }
@@ -183,7 +183,7 @@ func TestFeeds_CheckAcross(t *testing.T) {
 		return script{func(h *testHistory) { h.op(0, 300, "stream", Follow{After: after}, StreamEvents{events}) }}
 	}
 	listing := func(index uint64) script {
-		return stream("", Event{ID: "20@k", Change: put(index).Change}, Event{ID: "20", Name: "sync", Change: Change{Index: 20}}, put(25))
+		return stream("", Event{ID: "20@k", Change: put(index).Change}, Event{ID: "20", Name: "sync", Index: 20}, put(25))
 	}
 	page := func(from uint64, p Page) script {
 		return script{func(h *testHistory) { h.op(300, 301, "list", Follow{From: from}, p) }}

@@ -20,8 +20,7 @@ import (
 // Register is a workload in which clients put, compare-and-set, delete and read a few keys, through
 // all nodes and in all read modes. It checks that:
 //
-//   - Writes and consistent reads of a key are linearizable. So are default reads at a voter, if
-//     they are allowed to be 100 ms old.
+//   - Writes and consistent reads of a key are linearizable. So are default reads at a voter.
 //   - Revisions follow real time, and each change has its own revision.
 //   - Every read sees exactly the changes up to the revision in its response.
 //   - Reads at one node never return an older revision, even after its process crashes.
@@ -123,7 +122,7 @@ func (g *Register) mix(ctx context.Context, e *Env, r *rand.Rand, id int, nodes 
 			return g.write(ctx, e, i, id, n, "delete", Write{Key: key})
 		default:
 			read := Read{Key: key, Mode: Consistent}
-			if dice >= 85 && n.Voter {
+			if dice >= 78 && n.Voter {
 				read.Mode = Default
 			}
 			seen, ok := e.read(ctx, g.Name(), id, n, read)
@@ -290,10 +289,6 @@ var registers = porcupine.Model{
 	DescribeOperation: func(input, _ any) string { return input.(access).String() },
 }
 
-// leaderLease is how stale a default read may be. Such a read may rely on a leadership confirmation
-// that began up to this long before it.
-const leaderLease = 100 * time.Millisecond
-
 // operations converts the accesses that must be linearizable into porcupine operations.
 func operations(all []access) []porcupine.Operation {
 	var out []porcupine.Operation
@@ -301,12 +296,8 @@ func operations(all []access) []porcupine.Operation {
 		if a.Outcome == history.Refused || (a.kind == readOp && (a.read.Mode.local() || a.read.Crowded)) {
 			continue
 		}
-		call := int64(a.Call)
-		if a.kind == readOp && a.read.Mode == Default {
-			call -= int64(leaderLease)
-		}
 		// An operation with an unknown outcome returns at history.Never, after all others.
-		out = append(out, porcupine.Operation{ClientId: a.Client, Input: a, Call: call, Return: int64(a.Return)})
+		out = append(out, porcupine.Operation{ClientId: a.Client, Input: a, Call: int64(a.Call), Return: int64(a.Return)})
 	}
 	return out
 }

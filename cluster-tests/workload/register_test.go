@@ -104,13 +104,9 @@ func TestRegisterCheck_FindsEachAnomaly(t *testing.T) {
 			wrote("k", "a", 0, 10, 5), wrote("k", "b", 20, 30, 6),
 			aged(saw("n2", Consistent, "k", "a", 5, 5, 40, 50), 0),
 		}, []string{"not linearizable", "older than it says"}},
-		{"a default read within the lease", []history.Op{
+		{"a default read that just misses a write", []history.Op{
 			wrote("k", "a", 0, 10, 5), wrote("k", "b", 20, 30, 6),
-			saw("n1", Default, "k", "a", 5, 5, 100, 105),
-		}, nil},
-		{"a default read beyond the lease", []history.Op{
-			wrote("k", "a", 0, 10, 5), wrote("k", "b", 20, 30, 6),
-			saw("n1", Default, "k", "a", 5, 5, 140, 150),
+			saw("n1", Default, "k", "a", 5, 5, 31, 32),
 		}, []string{"not linearizable"}},
 		{"a lost write", []history.Op{
 			wrote("k", "a", 0, 10, 5), saw("n2", Consistent, "k", "", 0, 5, 20, 30),

@@ -453,10 +453,8 @@ func (*Restores) Check(ops []history.Op) []Anomaly {
 		}
 		var must uint64
 		switch o.In {
-		case consistent, "/v1/snapshot":
+		case consistent, "/v1/snapshot", byDefault:
 			must, _ = acknowledged.before(o.Call)
-		case byDefault:
-			must, _ = acknowledged.before(o.Call - leaderLease)
 		}
 		if f := nodes[o.Incarnation()]; f != nil {
 			if before, _ := f.before(o.Call); p.Applied < before {

@@ -2,6 +2,7 @@ package workload
 
 import (
 	"context"
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"math"
@@ -104,9 +105,8 @@ func (c *sessionClient) value(what string) string {
 
 // open creates a session. ok is false if the client did not get a session ID.
 func (c *sessionClient) open(ctx context.Context, s Session) (id string, ok bool) {
-	body := fmt.Appendf(nil, `{"Name":%q,"TTL":%q,"LockDelay":%q,"Behavior":%q}`, c.name, s.TTL, s.LockDelay, s.Behavior)
 	c.nodes = c.e.Nodes
-	c.ask(ctx, "session", s, http.MethodPut, "/v1/session/create", body, func(p *history.Pending, a Response, err error) {
+	c.ask(ctx, "session", s, http.MethodPut, "/v1/session/create", c.describe(s, nil), func(p *history.Pending, a Response, err error) {
 		recordOutcome(p, a, err, func(a Response) (any, error) {
 			var made CreatedSession
 			if err := json.Unmarshal(a.Body, &made); err != nil || made.ID == "" {
@@ -117,10 +117,21 @@ func (c *sessionClient) open(ctx context.Context, s Session) (id string, ok bool
 			return made, err
 		})
 	})
-	if ok { // members accept all sessions, but an edge only those that were created at its site
-		c.nodes = slices.DeleteFunc(slices.Clone(c.nodes), func(n *Node) bool { return n.Edge && n.Site != c.last.Site })
+	if ok {
+		c.avoidOtherEdges()
 	}
 	return id, ok
+}
+
+// describe returns the body of a request that creates s. Only a request that also acquires a lock has a value.
+func (c *sessionClient) describe(s Session, value []byte) []byte {
+	return fmt.Appendf(nil, `{"Name":%q,"TTL":%q,"LockDelay":%q,"Behavior":%q,"Value":%q}`,
+		c.name, s.TTL, s.LockDelay, s.Behavior, base64.StdEncoding.EncodeToString(value))
+}
+
+// avoidOtherEdges must follow the creation of a session. Members accept all sessions, but an edge only those of its site.
+func (c *sessionClient) avoidOtherEdges() {
+	c.nodes = slices.DeleteFunc(slices.Clone(c.nodes), func(n *Node) bool { return n.Edge && n.Site != c.last.Site })
 }
 
 // hold creates a session and returns a holder for it.
@@ -130,7 +141,7 @@ func (c *sessionClient) hold(ctx context.Context, s Session) (h *holder, ok bool
 }
 
 // checkFree records whether acquire succeeds within the timeout. Each attempt has a new session, because a
-// leader that waits for the witnesses of a rollback may take longer than the TTL to respond.
+// leader that waits for the witnesses of a disk revert may take longer than the TTL to respond.
 func (c *sessionClient) checkFree(ctx context.Context, key string, s Session, timeout time.Duration, acquire func(*holder) bool) {
 	p, free := c.e.History.Call(history.Op{Workload: c.name, Client: finalClient + 1, Node: c.e.Nodes[0].Name, Name: "free", In: key}), false
 	for !free && c.e.History.Now()-p.Called() < timeout && retry.Sleep(ctx, slowPace) {

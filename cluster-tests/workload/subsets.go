@@ -66,7 +66,7 @@ func SetSubset(ctx context.Context, member *Node, breadth int) error {
 		policy.Prefixes = append(policy.Prefixes, w.Name()+"/")
 	}
 	body, _ := json.Marshal(policy) // plain fields cannot fail to encode
-	a, err := member.Do(ctx, http.MethodPut, "/v1/site-policies/"+LimitedSite, body)
+	a, err := member.Do(ctx, http.MethodPut, "/v1/site-policies/"+LimitedSite+"?allow=expose,withdraw", body)
 	if outcome, why := Outcome(a, err); outcome != history.Decided {
 		return fmt.Errorf("set the subset at %s: %s", member, why)
 	}

@@ -40,8 +40,8 @@ func (n *Node) txn(ctx context.Context, mode string, ops []txnOp) (Response, err
 	return n.Do(ctx, http.MethodPut, path, txnBody(ops...))
 }
 
-// The read modes, as query parameters. Without a parameter, a voter returns the leader's state of
-// at most 100 ms ago, and a learner returns its local state.
+// The read modes, as query parameters. Without a parameter, a voter returns the latest state,
+// and a learner returns its local state.
 const (
 	byDefault  = ""
 	consistent = "consistent"

@@ -23,8 +23,7 @@ import (
 //   - A response is the state at its X-Holdfast-Applied, and its index is exactly that of the last
 //     change to the keys that were read.
 //   - The revisions in a node's responses never decrease.
-//   - A consistent response includes every write acknowledged before the request. A default
-//     response may miss only the last 100 ms.
+//   - A consistent response, and a default one at a voter, includes every write acknowledged before the request.
 //   - A query is woken: it does not return long after the node had the change that it was waiting
 //     for. A learner or an edge that is behind may first wait 1.5 s for more changes.
 //   - At the end, every watcher soon sees the final value.
@@ -269,10 +268,8 @@ func (w *Watches) Check(ops []history.Op) []Anomaly {
 		}
 		var must uint64
 		switch in.Mode {
-		case consistent:
+		case consistent, byDefault:
 			must, _ = acknowledged.before(o.Call)
-		case byDefault:
-			must, _ = acknowledged.before(o.Call - leaderLease)
 		}
 		if seen.Applied < must {
 			found = append(found, anomaly("read of the past", fmt.Sprintf("index %d was acknowledged before", must), o))

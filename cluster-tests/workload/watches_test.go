@@ -58,11 +58,7 @@ func TestWatchesCheck_FindsEachAnomaly(t *testing.T) {
 		{"a consistent read that misses something", func(m *testHistory) {
 			m.waited(10, 11, Wait{aKey, consistent, 0, 0}, 2, 3, one)
 		}, []string{"read of the past"}},
-		{"a read at the leader that is just not too old", func(m *testHistory) {
-			m.waited(100, 101, Wait{aKey, byDefault, 0, 0}, 2, 3, one)
-			m.waited(104, 106, Wait{aKey, byDefault, 0, 0}, 2, 3, one)
-		}, nil},
-		{"a read at the leader that is too old", func(m *testHistory) { m.waited(106, 107, Wait{aKey, byDefault, 0, 0}, 2, 3, one) }, []string{"read of the past"}},
+		{"a default read that misses something", func(m *testHistory) { m.waited(10, 11, Wait{aKey, byDefault, 0, 0}, 2, 3, one) }, []string{"read of the past"}},
 		{"asleep while the node tells others", func(m *testHistory) {
 			m.waited(3, 9_500, local(aKey, 2), 4, 20, two)
 			m.waited(5, 6, local(aDir, 0), 4, 4, two, other)

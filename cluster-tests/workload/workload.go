@@ -246,7 +246,7 @@ func (e *Env) each(n int, client func(id int)) {
 // All returns a new instance of every workload that runs on any cluster.
 func All() []Workload {
 	return []Workload{
-		NewSet(), NewRegister(), NewJournal(), NewCounter(), NewCausal(), NewAppend(), NewBank(), NewLongFork(),
+		NewSet(), NewRegister(), NewJournal(), NewCounter(), NewCausal(), NewAppend(), NewBank(), NewLongFork(), NewDeploys(),
 		NewLocks(), NewQueues(), NewSemaphores(), NewWatches(), NewFeeds(), NewExpiry(), NewIncrements(), NewBackups(), NewRestores(),
 	}
 }

@@ -97,8 +97,8 @@ func (p *SitePolicy) RestrictsMembers() bool {
 	return p != nil && (p.ReadOnly || len(p.WritePrefixes)+len(p.Prefixes) > 0)
 }
 
-// Matches reports whether the policy selects a site that has no labels.
-func (p *SitePolicy) Matches(site string) bool { return MatchSite(p.Site, site) }
+// LimitsKeys reports whether the policy, which may be nil, withholds keys from its sites.
+func (p *SitePolicy) LimitsKeys() bool { return p != nil && (p.NoKeys || len(p.Prefixes) > 0) }
 
 // AllowsPrefix reports whether a site may change all keys that begin with a prefix, which may be a whole key.
 func (p *SitePolicy) AllowsPrefix(site, prefix string) bool {
@@ -156,9 +156,6 @@ func (p *SitePolicy) Describe(site string) string {
 // SitePolicies holds all policies of a cluster, ordered by name.
 type SitePolicies []SitePolicy
 
-// For is like Select for a site that has no labels.
-func (all SitePolicies) For(site string) *SitePolicy { return all.Select(site, nil) }
-
 // Select returns the policy that applies to a remote site with the given labels, or nil. A policy
 // with the site's exact name takes precedence. Otherwise Select chooses the matching selector with
 // the most labels, then the one whose pattern has the most characters other than *, and then the
@@ -173,6 +170,14 @@ func (all SitePolicies) Select(site string, labels Labels) (best *SitePolicy) {
 		}
 	}
 	return best
+}
+
+// Overlooks reports whether a site would get all keys only because no policy is meant for it, although others limit the keys
+// of their sites. A policy for * that limits only writes is not a decision about a particular site's keys.
+func (all SitePolicies) Overlooks(site string, labels Labels) bool {
+	p := all.Select(site, labels)
+	decides := p != nil && (p.Site != "*" || p.Unrestricted || p.LimitsKeys())
+	return !decides && slices.ContainsFunc(all, func(p SitePolicy) bool { return p.LimitsKeys() })
 }
 
 // CompareSpecificity returns a positive number if p takes precedence over o for a site that both

@@ -64,7 +64,7 @@ func SelectsSite(selector, site string, labels Labels) bool {
 	return true
 }
 
-// SelectsByLabel reports whether a selector depends on labels, which requires command.LevelFleets.
+// SelectsByLabel reports whether a selector depends on labels, which requires command.ProtocolFleets.
 func SelectsByLabel(selector string) bool { return strings.Contains(selector, "=") }
 
 // IsSiteName reports whether a selector is the name of one site, and not a pattern or a label.

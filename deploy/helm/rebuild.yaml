@@ -23,7 +23,7 @@ data:
   # remove the two TLS settings here, and the volume tls below.
   holdfast.json: |
     {
-      "node": "holdfast-home-0", "site": "home", "home": true, "data-dir": "/data/holdfast", "strict": true,
+      "node": "holdfast-home-0", "site": "home", "home": true, "data-dir": "/data/holdfast",
       "tls": "auto", "tls-secret-file": "/tls/secret"
     }
 ---
@@ -53,7 +53,7 @@ spec:
         - --from
         - s3://backups/holdfast # EDIT: for an encrypted backup, also mount its key and add --identity-file
       env: # EDIT: add the backup's credentials, as in extraEnv
-        # The image's value makes a node listen on all interfaces, which needs addresses to advertise. This pod runs no node.
+        # The image's value makes all interfaces the default, which needs addresses to advertise. This pod runs no node.
         - {name: HOLDFAST_CONTAINER, value: ""}
       securityContext:
         allowPrivilegeEscalation: false

@@ -28,13 +28,13 @@ metadata:
 data:
   holdfast.json: |
     {
+      "acl": true,
       "client-ca": "/client/client-ca.crt",
       "http-names": [
         "holdfast-shop-17-api.holdfast.svc",
         "holdfast-shop-17-api.holdfast.svc.cluster.local"
       ],
-      "log-format": "json",
-      "strict": true
+      "log-format": "json"
     }
 
 ---
@@ -103,7 +103,7 @@ spec:
         app.kubernetes.io/name: holdfast
         app.kubernetes.io/instance: holdfast-shop-17
       annotations:
-        checksum/settings: 5abf47959a14903f5cb73a44023d20137c5058be42b668b04de0ea5216c5a8f9
+        checksum/settings: fdacae9f17ace704f677804ca69296718fff6fff33d0b6e777a1c69470e56470
     spec:
       automountServiceAccountToken: false
       # Service link variables would begin with HOLDFAST_, and be mistaken for settings.

@@ -28,12 +28,12 @@ metadata:
 data:
   holdfast.json: |
     {
+      "acl": true,
       "http-names": [
         "holdfast-shop-17-api.holdfast.svc",
         "holdfast-shop-17-api.holdfast.svc.cluster.local"
       ],
-      "log-format": "json",
-      "strict": true
+      "log-format": "json"
     }
 
 ---
@@ -103,7 +103,7 @@ spec:
         app.kubernetes.io/name: holdfast
         app.kubernetes.io/instance: holdfast-shop-17
       annotations:
-        checksum/settings: 9f50054f64a04ecdc8af0783b9862d8860cf1c40be11b1711d4d4a9d37575758
+        checksum/settings: 3ffd38076515f32f937041215677587d7e1c9cf9a97700d28135d60d2a92a5cb
     spec:
       automountServiceAccountToken: false
       # Service link variables would begin with HOLDFAST_, and be mistaken for settings.

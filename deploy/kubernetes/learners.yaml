@@ -28,12 +28,12 @@ metadata:
 data:
   holdfast.json: |
     {
+      "acl": true,
       "http-names": [
         "holdfast-east-api.holdfast.svc",
         "holdfast-east-api.holdfast.svc.cluster.local"
       ],
-      "log-format": "json",
-      "strict": true
+      "log-format": "json"
     }
 
 ---
@@ -103,7 +103,7 @@ spec:
         app.kubernetes.io/name: holdfast
         app.kubernetes.io/instance: holdfast-east
       annotations:
-        checksum/settings: 9f50054f64a04ecdc8af0783b9862d8860cf1c40be11b1711d4d4a9d37575758
+        checksum/settings: 79c1033f583a157fbfd9e850b88819301394da37da12a101b8e36e27b67105da
     spec:
       automountServiceAccountToken: false
       # Service link variables would begin with HOLDFAST_, and be mistaken for settings.

@@ -28,12 +28,12 @@ metadata:
 data:
   holdfast.json: |
     {
+      "acl": true,
       "http-names": [
         "holdfast-home-api.holdfast.svc",
         "holdfast-home-api.holdfast.svc.cluster.local"
       ],
-      "log-format": "json",
-      "strict": true
+      "log-format": "json"
     }
 
 ---
@@ -103,7 +103,7 @@ spec:
         app.kubernetes.io/name: holdfast
         app.kubernetes.io/instance: holdfast-home
       annotations:
-        checksum/settings: 9f50054f64a04ecdc8af0783b9862d8860cf1c40be11b1711d4d4a9d37575758
+        checksum/settings: 8721ed477918089168c5f9a0a3daee32df189986f172a6b763d97a7872dfbbcf
     spec:
       automountServiceAccountToken: false
       # Service link variables would begin with HOLDFAST_, and be mistaken for settings.

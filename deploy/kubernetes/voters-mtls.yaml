@@ -28,13 +28,13 @@ metadata:
 data:
   holdfast.json: |
     {
+      "acl": true,
       "client-ca": "/client/client-ca.crt",
       "http-names": [
         "holdfast-home-api.holdfast.svc",
         "holdfast-home-api.holdfast.svc.cluster.local"
       ],
-      "log-format": "json",
-      "strict": true
+      "log-format": "json"
     }
 
 ---
@@ -103,7 +103,7 @@ spec:
         app.kubernetes.io/name: holdfast
         app.kubernetes.io/instance: holdfast-home
       annotations:
-        checksum/settings: 5abf47959a14903f5cb73a44023d20137c5058be42b668b04de0ea5216c5a8f9
+        checksum/settings: fe9c262d70adade1d9ade5c03a2699589f765fb987697860f928febf2dead1dc
     spec:
       automountServiceAccountToken: false
       # Service link variables would begin with HOLDFAST_, and be mistaken for settings.

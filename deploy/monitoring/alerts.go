@@ -1,14 +1,13 @@
 package main
 
 import (
-	"bytes"
 	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/condition"
@@ -145,9 +144,7 @@ func (s source) rules(triggers []trigger) ([]byte, error) {
 	for _, t := range triggers {
 		rules = append(rules, t.rule())
 	}
-	b := bytes.NewBufferString("# " + madeFrom + "\n")
-	encoder := yaml.NewEncoder(b)
-	encoder.SetIndent(2)
-	err := encoder.Encode(object{"groups": []object{{"name": "holdfast", "rules": rules}}})
-	return b.Bytes(), err
+	groups := object{"groups": []object{{"name": "holdfast", "rules": rules}}}
+	text, err := yaml.Dump(groups, yaml.WithV3Defaults(), yaml.WithIndent(2), yaml.WithLineWidth(-1))
+	return append([]byte("# "+madeFrom+"\n"), text...), err
 }

@@ -8,7 +8,7 @@ import (
 	"log"
 	"os"
 
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 )
 
 //go:embed source.yaml

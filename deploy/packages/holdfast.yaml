@@ -8,11 +8,11 @@ site: home
 home: true
 bootstrap-expect: 1
 data-dir: /var/lib/holdfast
-# Stop at a likely mistake, such as a data directory that is not mounted.
-strict: true
 
 # To form a cluster of three voters, give each a different node name, set bootstrap-expect to 3, and set the keys
 # below. For a learner at a remote site, also change site, and remove home and bootstrap-expect.
+# A port beyond loopback needs TLS and ACLs, which are further below, or `insecure: true`. `holdfast init` writes
+# a complete configuration for each node.
 # The address of this node's client port (HTTP API and web UI):
 #http: 10.0.0.1:8500
 # The address of this node's peer port:

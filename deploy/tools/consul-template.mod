@@ -1,7 +1,7 @@
 // What consul-template is built from.
 module tools/consul-template
 
-go 1.26.0
+go 1.27.0
 
 tool github.com/hashicorp/consul-template
 

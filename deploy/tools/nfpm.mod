@@ -1,7 +1,7 @@
 // What nfpm is built from.
 module tools/nfpm
 
-go 1.26.4
+go 1.27.0
 
 tool github.com/goreleaser/nfpm/v2/cmd/nfpm
 

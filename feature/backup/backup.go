@@ -23,11 +23,6 @@ import (
 func Add(n *node.Node, front Node, state *store.State, s *http.Server, monitor *health.Monitor, log hclog.Logger) []func(context.Context) {
 	service, self := New(front, state, n.Clock().Wall, log), n.AsCaller().ID
 	service.self = n.AsCaller()
-	for _, m := range state.Members() {
-		if m.ID == self {
-			service.origin = m.RaftAddr
-		}
-	}
 	n.OnJournalAck(service.Acknowledged)
 	s.SetBackup(service)
 	AddRoutes(s, service)

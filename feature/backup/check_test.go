@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
@@ -15,13 +14,11 @@ func TestBackupSet_ReportsWrongKeyAndUnencryptedFiles(t *testing.T) {
 	dir := t.TempDir()
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "other")
 	right, wrong := filepath.Join(dir, "right"), filepath.Join(dir, "wrong")
-	public := strings.TrimSpace(clitest.Run(t, "", "journal", "keygen", right).Out)
-	other := strings.TrimSpace(clitest.Run(t, "", "journal", "keygen", wrong).Out)
+	public := strings.TrimSpace(clitest.Run(t, "", "backup", "journal", "keygen", right).Out)
+	other := strings.TrimSpace(clitest.Run(t, "", "backup", "journal", "keygen", wrong).Out)
 	clitest.Succeed(t, "backup", "set", "--to", filepath.Join(dir, "plain"))
 	clitest.WantOnStderr(t, 0, "no new check", "backup", "set")
-	clitest.WantOnStderr(t, 1, "failed its check", "backup", "set", "--recipient", public, "--identity-file", wrong)
-
-	t.Setenv(cliutil.StrictVariable, "1")
+	clitest.WantOnStderr(t, 1, "failed its check", "backup", "set", "--recipient", public, "--identity-file", wrong, "--allow", "weaken-backup")
 	clitest.WantOnStderr(t, 0, "unencrypted files", "backup", "set", "--identity-file", right)
 	clitest.WantOnStderr(t, 0, "unencrypted files", "backup", "status")
 	if r := clitest.Run(t, "", "doctor"); !strings.Contains(r.Out, "backup_unencrypted") {
@@ -32,7 +29,7 @@ func TestBackupSet_ReportsWrongKeyAndUnencryptedFiles(t *testing.T) {
 	if r := clitest.Run(t, "", "doctor"); strings.Contains(r.Out, "backup_unencrypted") {
 		t.Errorf("in a new location, doctor printed %s", r.Out)
 	}
-	clitest.WantOnStderr(t, 1, "no secret key", "journal", "--name=j", "--to", filepath.Join(dir, "j"), "--recipient", public, "--identity-file", wrong)
+	clitest.WantOnStderr(t, 1, "no secret key", "backup", "journal", "--name=j", "--to", filepath.Join(dir, "j"), "--recipient", public, "--identity-file", wrong)
 }
 
 func TestBackupSet_ReportsADroppedEarlierKey(t *testing.T) {
@@ -40,7 +37,9 @@ func TestBackupSet_ReportsADroppedEarlierKey(t *testing.T) {
 	dir := t.TempDir()
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "other")
 	old, next := filepath.Join(dir, "old"), filepath.Join(dir, "next")
-	keygen := func(file string) string { return strings.TrimSpace(clitest.Run(t, "", "journal", "keygen", file).Out) }
+	keygen := func(file string) string {
+		return strings.TrimSpace(clitest.Run(t, "", "backup", "journal", "keygen", file).Out)
+	}
 	clitest.WantParts(t, clitest.Run(t, "", "backup", "set", "--to", filepath.Join(dir, "backup"), "--recipient", keygen(old), "--identity-file", old), 0, "!earlier")
 	clitest.Run(t, "", "backup", "set", "--recipient", keygen(next), "--identity-file", next, "--base-every=1s")
 	clitest.Succeed(t, "kv", "put", "k", "v", "--journaled=backup", "--wait=1m")

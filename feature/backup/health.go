@@ -83,11 +83,11 @@ func (b *Overview) trouble(j command.Journal) string {
 	case j.Problem != "" && (!elected || j.Lag < 0):
 		return name + " is failing: " + j.Problem
 	case expected < settleTime, j.Resuming:
-	case j.State == "silent" && silent >= settleTime:
+	case j.State == command.JournalSilent && silent >= settleTime:
 		return fmt.Sprintf("%s is silent: its writer has not reported for %s", name, units.Span(min(silent, expected)))
-	case j.State == "behind" && j.Lag < 0:
+	case j.State == command.JournalBehind && j.Lag < 0:
 		return name + " is behind: its writer has not reported a complete snapshot file yet"
-	case j.State == "behind":
+	case j.State == command.JournalBehind:
 		return fmt.Sprintf("%s is behind by %s", name, units.Span(time.Duration(j.LagSeconds)*time.Second))
 	}
 	return ""

@@ -34,7 +34,7 @@ func TestBackups_GiveOneConditionForEachCause(t *testing.T) {
 	require := func(b *Overview, names string) {
 		b.Required = []command.JournalRequirement{{Prefix: "a/", Journaled: names}}
 	}
-	loss := command.Loss{Interval: command.Interval{Source: command.SourceBackup, Name: "backup", Timeline: 2}}
+	loss := command.Loss{Source: command.SourceBackup, Name: "backup", Timeline: 2}
 	for _, c := range []struct {
 		name, want string
 		change     func(*Overview)

@@ -198,7 +198,7 @@ func (s *Service) PastOfSnapshot(
 		if err != nil || ancestor {
 			return err
 		}
-		return s.pauseFor(ctx, &sourceHolders{locks.InFile(&info, prefix), prefix, info.PauseCause(prefix), plan.Lost}, apply, plan)
+		return s.pauseFor(ctx, &sourceHolders{locks.InFile(&info, prefix), prefix, info.PauseCause(prefix)}, apply, plan)
 	})
 
 	return func(fn func(command.Change) error) error {

@@ -49,15 +49,19 @@ func (s *Service) KeyHistoryOfBackup(ctx context.Context, key string, from, thro
 		}
 
 		var found []command.Change
+		collect := func(c *command.Change) error {
+			if c.Record.Key == key && (i == 0 || c.At.Revision > start) {
+				found = append(found[max(len(found)+1-(limit-len(changes)), 0):], cloneChange(c, key))
+			}
+			return nil
+		}
+		at := journal.Point{Moment: base.To, Span: &span}
 		if err := r.RetryWithoutCorruptFiles(func() error {
 			found = nil
-			_, err := r.Replay(ctx, journal.Point{Found: command.Found{Moment: base.To}, Span: &span}, through, &key, func(c *command.Change) error {
-				// The record in a later base is also in the preceding files, which have its time and author.
-				if c.Record.Key == key && (i == 0 || c.At.Revision > start) {
-					found = append(found[max(len(found)+1-(limit-len(changes)), 0):], cloneChange(c, key))
-				}
-				return nil
-			})
+			if i > 0 { // The record in a later base is also in the preceding files, which have its time and author.
+				return r.ReplayChanges(ctx, at, through, &key, collect)
+			}
+			_, err := r.Replay(ctx, at, through, &key, collect)
 			return err
 		}); err != nil {
 			return nil, 0, wrapReadError(err)

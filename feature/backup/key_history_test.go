@@ -26,7 +26,7 @@ func TestKVHistory_ListsTheChangesThatARestoreHasDiscarded(t *testing.T) {
 	clitest.Succeed(t, "snapshot", "save", file)
 	put("k", "2")
 	put("late", "1")
-	clitest.Succeed(t, "snapshot", "restore", file)
+	clitest.Succeed(t, "snapshot", "restore", file, "--yes")
 	put("other", "2")
 	for key, want := range map[string]string{"k": "put1 put2 put1 ", "late": "delete put1 ", "same": "put1 "} {
 		r, got := clitest.Run(t, "", "kv", "history", "--json", key), ""
@@ -100,7 +100,7 @@ func TestKVHistory_ContinuesInTheBackup(t *testing.T) {
 	}
 	clitest.Run(t, "", "undo", "", "--author", "reason:slip").WantError(t, "has been compacted and was not searched")
 
-	clitest.Succeed(t, "backup", "off")
+	clitest.Succeed(t, "backup", "off", "--allow", "weaken-backup")
 	wantValues("three", "The cluster has no backup", "k")
 }
 
@@ -118,7 +118,7 @@ func TestKVHistory_ContinuesPastAGapInTheBackup(t *testing.T) {
 		put(key, "1")
 		put(key, "2")
 	}
-	clitest.Succeed(t, "backup", "off")
+	clitest.Succeed(t, "backup", "off", "--allow", "weaken-backup")
 	compact := func() {
 		var written display.WriteReport
 		_ = json.Unmarshal([]byte(clitest.Succeed(t, "kv", "put", "other", time.Now().String(), "--json").Out), &written)
@@ -148,7 +148,7 @@ func TestKVHistory_ContinuesPastAGapInTheBackup(t *testing.T) {
 
 func TestKVGet_AuthorizesAPrefixInTheBackup(t *testing.T) {
 	long.Skip(t)
-	clitest.StartStrictWithACLs(t, "app/a", "app/secret", "other")
+	clitest.StartInDirWithACLs(t, "app/a", "app/secret", "other")
 	clitest.Succeed(t, "backup", "set", "--to", filepath.Join(t.TempDir(), "backup"))
 	var last display.WriteReport
 	_ = json.Unmarshal([]byte(clitest.SucceedLines(t, "kv put other 2 --json --journaled backup --wait 1m")), &last)
@@ -164,7 +164,7 @@ func TestKVGet_AuthorizesAPrefixInTheBackup(t *testing.T) {
 
 func TestKVHistory_DoesNotSkipToARestoredChangeAtItsLimit(t *testing.T) {
 	long.Skip(t)
-	clitest.StartStrictWithKeys(t, "other")
+	clitest.StartInDirWithKeys(t, "other")
 	clitest.SucceedLines(t, "backup set --wait 1m --to "+t.TempDir(), "kv put k v0", "snapshot save file", "kv put k v1 --journaled backup --wait 1m",
 		"snapshot restore file --yes", "kv put k v2 --journaled backup --wait 1m")
 	clitest.WantLine(t, "kv history k --limit 2", 0, "is a full restore")

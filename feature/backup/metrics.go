@@ -62,7 +62,7 @@ func ofBackupCheck(name, help string, value func(*command.BackupCheck) float64) 
 // Metrics are the metrics of the feature.
 var Metrics = []http.MetricOf[*scrape]{
 	ofJournals("journal_level", "1 while the journal is within 10 seconds of the cluster and reports no problem. Leader only.",
-		func(j *command.Journal) float64 { return http.OneIf(j.State == "level") }),
+		func(j *command.Journal) float64 { return http.OneIf(j.State == command.JournalCaughtUp) }),
 	ofJournals("journal_lag_revisions", "Number of revisions that the journal has not yet written to disk. Leader only.",
 		func(j *command.Journal) float64 { return float64(j.Lag) }),
 	ofJournals("journal_lag_seconds", "Age of the oldest revision that the journal has not yet written to disk. Leader only.",

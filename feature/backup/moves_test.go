@@ -13,6 +13,5 @@ func TestRestoreDir_StopsInStrictModeIfTheBackupHasMoved(t *testing.T) {
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "a")
 	clitest.Succeed(t, "backup", "set", "--to", old)
 	clitest.Succeed(t, "backup", "set", "--to", next)
-	t.Setenv("HOLDFAST_STRICT", "1")
 	clitest.WantOnStderr(t, 1, next, "restore", "--from", old, "--data-dir", t.TempDir(), "--node", "r", "--site", "home")
 }

@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 )
 
 func TestRestore_GuardsAccessThatWasRevoked(t *testing.T) {
@@ -27,7 +26,6 @@ func TestRestore_GuardsAccessThatWasRevoked(t *testing.T) {
 	revision := regexp.MustCompile(`index (\d+)`).FindStringSubmatch(clitest.Succeed(t, "snapshot", "save", "s").Out)[1]
 	run("acl token delete --yes "+leaked, "acl policy put team narrow", "sites set shop --prefix a/b/", flush+"2")
 
-	t.Setenv(cliutil.StrictVariable, "1")
 	wantNamed := func(line string, status int, site bool) {
 		t.Helper()
 		r := clitest.Run(t, "", strings.Fields(line)...)
@@ -40,7 +38,7 @@ func TestRestore_GuardsAccessThatWasRevoked(t *testing.T) {
 	if _, err := os.Stat("d"); err == nil {
 		t.Error("the rejected restore has written the directory")
 	}
-	wantNamed(earlier+offline+"d --allow-wider", 0, true)
+	wantNamed(earlier+offline+"d --allow expose", 0, true)
 	wantNamed(earlier+" -o file", 0, true)
 	clitest.WantNoWarning(t, "restore --from "+backup+offline+"newest")
 	wantNamed(earlier+" --dry-run", 0, false) // The cluster keeps its site policy.
@@ -48,9 +46,7 @@ func TestRestore_GuardsAccessThatWasRevoked(t *testing.T) {
 	wantNamed("snapshot restore s --yes", 1, false)
 
 	t.Setenv("CONSUL_HTTP_TOKEN", "")
-	t.Setenv(cliutil.StrictVariable, "")
 	clitest.StartBootstrapped(t)
-	t.Setenv(cliutil.StrictVariable, "1")
 	wantNamed(earlier+" --yes", 1, true)
 	if r := clitest.Succeed(t, "restore", "--from", backup, "--dry-run"); strings.Contains(r.Err, "expose") {
 		t.Errorf("the newest state revives nothing: %+v", r)
@@ -76,7 +72,7 @@ func TestJournalRecover_NamesLostRestrictions(t *testing.T) {
 	clitest.Succeed(t, "sites", "set", "shop", "--prefix", "a/")
 	flush("3")
 	whileStopped(saved, l.Config.DataDir)
-	clitest.WantOnStderr(t, 0, `site "shop" was restricted`, "journal", "recover", backup, "--timeline", "1", "--dry-run")
+	clitest.WantOnStderr(t, 0, `site "shop" was restricted`, "backup", "journal", "recover", backup, "--timeline", "1", "--dry-run")
 }
 
 func TestRestore_AcceptsASitePolicyThatTheClusterKeeps(t *testing.T) {
@@ -93,8 +89,7 @@ func TestRestore_AcceptsASitePolicyThatTheClusterKeeps(t *testing.T) {
 func TestRestore_GuardsDataOfAClusterThatRequiredTLS(t *testing.T) {
 	path, _ := clitest.NewSnapshotFile(t, "tls=required")
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t))
-	t.Setenv(cliutil.StrictVariable, "1")
 	clitest.WantLine(t, "restore --yes --from "+path, 1, "required TLS")
 	clitest.WantLine(t, "snapshot restore --yes "+path, 1, "required TLS")
-	clitest.WantLine(t, "snapshot restore --yes --allow-wider "+path, 0, "restored")
+	clitest.WantLine(t, "snapshot restore --yes --allow expose "+path, 0, "restored")
 }

@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 )
 
 func TestRestore_KeepsKeysThatTheFileDoesNotCover(t *testing.T) {
@@ -25,8 +24,8 @@ func TestRestore_KeepsKeysThatTheFileDoesNotCover(t *testing.T) {
 		{"restore", "--from", part, "--prefix", "app/", "--yes"},
 		{"restore", "--from", part, "--prefix", "other/long/", "--yes"},
 		{"undo", "app/", "--from", part, "--force", "--yes"},
-		{"compare", part, "here", "--repair", "a-to-b"},
-		{"compare", part, "here"},
+		{"copy", "compare", part, "here", "--repair", "a-to-b"},
+		{"copy", "compare", part, "here"},
 	} {
 		if r := clitest.Run(t, "", args...); r.Status != 1 || !strings.Contains(r.Err, want) {
 			t.Errorf("%q: %+v", args, r)
@@ -54,41 +53,37 @@ func TestRestore_KeepsKeysThatTheFileDoesNotCover(t *testing.T) {
 
 	// The file may still fill a cluster that has nothing to lose.
 	l.Request("DELETE", "/v1/kv/?recurse", "")
-	clitest.Succeed(t, "snapshot", "restore", part)
+	clitest.Succeed(t, "snapshot", "restore", part, "--yes")
 	clitest.Run(t, "", "kv", "list").WantOutput(t, "app/web/a\n")
 }
 
 func TestBackup_AbsenceIsReported(t *testing.T) {
 	l := clitest.NewNode(t)
 	clitest.StartNodeWithKeys(t, l, "a")
-	if r := clitest.Succeed(t, "backup", "status"); !strings.Contains(r.Err, "--strict") {
-		t.Errorf("%+v", r)
-	}
+	clitest.WantLine(t, "backup status", 1, "has no backup")
 	if r := clitest.Run(t, "", "backup", "status", "--strict"); r.Status != 1 {
 		t.Errorf("%+v", r)
 	}
 	dir, copied := filepath.Join(filepath.Dir(l.Config.DataDir), "backup"), t.TempDir()
 	clitest.Succeed(t, "backup", "set", "--to", dir)
-	clitest.Succeed(t, "journal", "verify", dir, "--strict")
+	clitest.Succeed(t, "backup", "journal", "verify", dir, "--strict")
 
 	bases, _ := filepath.Glob(filepath.Join(dir, "*.base"))
 	if err := os.Link(bases[0], filepath.Join(copied, filepath.Base(bases[0]))); err != nil {
 		t.Fatal(err)
 	}
 	for _, args := range [][]string{
-		{"journal", "verify", copied},
-		{"journal", "print", copied},
+		{"backup", "journal", "print", copied},
 		{"restore", "--from", copied, "--dry-run"},
 	} {
 		if r := clitest.Succeed(t, args...); !strings.Contains(r.Err, "no manifest.json") || strings.Contains(r.Out, "intact") {
 			t.Errorf("%q: %+v", args, r)
 		}
 	}
-	if r := clitest.Run(t, "", "journal", "verify", copied, "--strict"); r.Status != 1 {
+	if r := clitest.Run(t, "", "backup", "journal", "verify", copied, "--strict"); r.Status != 1 {
 		t.Errorf("%+v", r)
 	}
-	t.Setenv(cliutil.StrictVariable, "1")
-	for _, line := range []string{"journal verify ", "restore --yes --from ", "restore -o " + filepath.Join(t.TempDir(), "file") + " --from "} {
+	for _, line := range []string{"backup journal verify ", "restore --yes --from ", "restore -o " + filepath.Join(t.TempDir(), "file") + " --from "} {
 		clitest.WantLine(t, line+copied, 1, "no manifest.json")
 	}
 }

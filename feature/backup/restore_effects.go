@@ -46,6 +46,9 @@ func (s *Service) SnapshotEffects(ctx context.Context, file io.Reader, mode comm
 	}
 	lost := s.state.HasLost(&source.Info)
 	plan := s.examine(ctx, source, func(r *restoration) error {
+		if lost || source.Cluster != r.view.Cluster().ID {
+			r.plan.Notes = append(r.plan.Notes, "the source is another cluster or a lost timeline, so after the restore, "+command.LocksStayPaused)
+		}
 		return cmp.Or(r.replacedKeys(mode, source.ACLMode), r.mirrors(lost), r.access(mode, s.now()), r.doubleHolders())
 	})
 	if !source.Settings.HasAny(command.SettingsOfSecrets) { // the cluster keeps its own tokens

@@ -36,7 +36,7 @@ func (mirroring) MirrorCursor(string) ([]byte, error) { return nil, nil }
 func TestRestoration_AcceptsOnlyTheMirrorsOfALostTimeline(t *testing.T) {
 	for prefix, want := range map[string]string{"copy/": "none", "other/": "overwrite"} {
 		r := restoration{Source: &Source{}, view: mirroring{}}
-		r.Mirrored = mirrorscope.MirroredScopes{{Scope: command.Scope{Prefix: prefix}}}
+		r.Mirrored = mirrorscope.MirroredScopes{{Prefix: prefix}}
 		if err := r.mirrors(true); err != nil || r.plan.Kinds().String() != want {
 			t.Errorf("with a mirror at %q in the timeline: %+v, %v", prefix, r.plan, err)
 		}

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/recovery"
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
@@ -15,38 +14,25 @@ type sourceHolders struct {
 	snapfile.SourceLocks
 	prefix string
 	cause  string // as in command.LockPause
-	lost   bool   // as in command.UndoPlan
 }
 
-// cover adds the holders that v does not know to p, and reports whether there are any. Timed pauses apply to
-// all locks for a lost timeline, as in any recovery. Another cluster's data must not stop unrelated locks.
-func (h *sourceHolders) cover(v command.View, p *command.LockPause, now command.Stamp) (needed bool) {
+// cover withholds the locks whose holders v does not know, and reports whether there are any. Those holders may still
+// renew their sessions at the source, so no TTL limits the pause.
+func (h *sourceHolders) cover(v command.View, p *command.LockPause) (needed bool) {
 	if p.Cause == h.cause {
 		return false
 	}
 	p.Cause, p.Provisional = h.cause, false
-	holders := slices.DeleteFunc(slices.Clone(h.Holders), func(l command.WitnessedLock) bool {
-		// An unreadable record counts as missing. The cluster may have lost the admission of a contender that it knows.
-		current, _ := v.Get(string(l.Key))
-		return current.Session != "" && current.Session == l.Session.ID && !l.Admitted
-	})
-	needed = h.InDoubt() || len(holders) > 0
-	if h.lost {
-		need := recovery.PauseFor(recovery.Evidence{Additional: true, Longest: h.Pause.Extension, Holders: holders})
-		p.Extension = max(p.Extension, need.Length)
-		recovery.Pause{Withheld: need.Withheld}.AddTo(p)
-		return needed
-	}
 	if h.InDoubt() {
-		need := recovery.PauseFor(recovery.Evidence{Longest: max(h.Pause.Extension, h.Pause.Length)})
-		p.Keys = append(p.Keys, command.PausedKeys{Key: []byte(h.prefix), IsPrefix: true, Until: need.End(now)})
+		p.WithholdPrefix(h.prefix)
+		return true
 	}
-	for _, l := range holders {
-		e := recovery.Evidence{Holders: []command.WitnessedLock{l}}
-		if l.Unknown && l.Session.ID != "" { // the file of a prefix has no sessions
-			e = recovery.Evidence{Longest: h.Pause.Longest}
+	for _, l := range h.Holders {
+		// An unreadable record counts as missing. The cluster may have lost the admission of a contender that it knows.
+		if current, _ := v.Get(string(l.Key)); current.Session == "" || current.Session != l.Session.ID || l.Admitted {
+			p.Withhold(l.Name())
+			needed = true
 		}
-		p.PauseKey(l.Name(), "", recovery.PauseFor(e).End(now))
 	}
 	return needed
 }
@@ -54,12 +40,6 @@ func (h *sourceHolders) cover(v command.View, p *command.LockPause, now command.
 // pauseFor sets plan.PausesLocks if the holders need a pause, and commits that pause if apply is set.
 func (s *Service) pauseFor(ctx context.Context, h *sourceHolders, apply bool, plan *command.UndoPlan) error {
 	if len(h.Holders) == 0 && !h.InDoubt() {
-		return nil
-	}
-	if s.state.Level() < command.LevelFleets { // an older leader would ignore the pause
-		if apply {
-			s.log.Warn("restored locks can get a second holder, because a member is too old to pause them", "prefix", h.prefix, "remedy", "stop their holders")
-		}
 		return nil
 	}
 
@@ -76,10 +56,9 @@ func (s *Service) pauseFor(ctx context.Context, h *sourceHolders, apply bool, pl
 			if err != nil {
 				return err
 			}
-			stamp, wall := s.state.Stamp()
+			stamp, _ := s.state.Stamp()
 			p.Keys = slices.DeleteFunc(p.Keys, func(k command.PausedKeys) bool { return k.Until <= stamp })
-			idle := max(s.now().Sub(wall), 0) // an idle cluster records no time
-			plan.PausesLocks = h.cover(v, &p, stamp+command.Stamp(idle))
+			plan.PausesLocks = h.cover(v, &p)
 			put.Index = revision
 			put.Value, err = json.Marshal(p)
 			return err

@@ -138,23 +138,16 @@ func (a *api) removeJournal(x *http.Exchange, name, setting string) error {
 	return x.PutSetting(setting, nil, revision)
 }
 
-// removalEffects finds the effects of stopping the backup, or of forgetting a journal that is still written.
+// removalEffects finds the effects of forgetting a journal that is still written.
 func (a *api) removalEffects(x *http.Exchange, p *command.Plan, name string) error {
-	if name == command.BackupJournal {
-		_, err := a.server.Unguarded().Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
-			value, _, err := v.Setting(command.SettingBackup)
-			if len(value) > 0 {
-				p.Add(command.Effect{Kind: command.EffectWeakenBackup, Summary: "later changes are not backed up"})
-			}
-			return err
-		})
-		return err
+	if name == command.BackupJournal { // The request states that the backup stops.
+		return nil
 	}
 	journals, err := a.backend.Journals(x.Context())
 	if err != nil {
 		p.Unchecked = err.Error()
 	}
-	if slices.ContainsFunc(journals, func(j command.Journal) bool { return j.Name == name && j.State == "level" }) {
+	if slices.ContainsFunc(journals, func(j command.Journal) bool { return j.Name == name && j.State == command.JournalCaughtUp }) {
 		p.Note(command.EffectWeakenBackup, "the cluster stops tracking a journal that is in sync", name)
 	}
 	return nil
@@ -166,10 +159,6 @@ func (a *api) getBackup(x *http.Exchange) error {
 }
 
 func (a *api) putBackup(x *http.Exchange) error {
-	strict, err := x.Query.Boolean(http.ParamStrict)
-	if err != nil {
-		return err
-	}
 	var settings command.BackupSettings
 	if err := x.DecodeSetting("Backup", http.DecodeStrictly, &settings); err != nil {
 		return err
@@ -186,19 +175,13 @@ func (a *api) putBackup(x *http.Exchange) error {
 	}
 
 	warnings, err := a.backend.ReviewSettings(x.Context(), &settings)
-	switch warning := strings.Join(warnings, "; "); {
-	case strict && err != nil:
+	if err != nil {
 		return err
-	case strict && warning != "":
-		return http.Unconfirmed(warning)
-	case warning != "":
-		x.Log().Warn("the backup settings may be a mistake", "because", warning)
 	}
-
 	if err := x.Review(func(p *command.Plan) error {
 		p.Add(overridden...)
 		for _, text := range warnings {
-			p.Add(command.Effect{Kind: command.EffectWeakenBackup, Summary: text})
+			p.Add(command.Effect{Kind: command.EffectWeakenBackup, Summary: text, Required: true})
 		}
 		return nil
 	}, accepted...); err != nil {

@@ -28,7 +28,7 @@ func (a *api) putJournalRequirement(x *http.Exchange) error {
 	}
 	names, need := command.ParseJournaled(r.Journaled)
 	info, err := x.Store.Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
-		return cmp.Or(http.CheckSupport(v, command.LevelFleets, "required journals"), command.KnowsJournals(v, names))
+		return command.KnowsJournals(v, names)
 	})
 	if err != nil {
 		return err
@@ -140,11 +140,10 @@ func (a *api) awaitRequired(x *http.Exchange, prefix string) (required bool, err
 	var barrier command.Command
 	_, err = a.server.Unguarded().Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
 		all, _, err := command.ReadJournalRequirements(v)
-		members, membersErr := v.Members()
-		if len(all) > 0 || (a.server.IsEdge() && command.AllSupport(members, command.LevelFleets)) {
+		if len(all) > 0 || a.server.IsEdge() {
 			barrier = command.JournalBarrier(prefix, v.Revision())
 		}
-		return cmp.Or(err, membersErr)
+		return err
 	})
 	if err != nil || barrier == nil {
 		return false, err

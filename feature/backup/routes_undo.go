@@ -393,19 +393,16 @@ func (a *api) uploadedChanges(body io.Reader, prefix string) undo.Log {
 	}
 }
 
-// checkPlanInHistory warns if the plan's revision has been compacted, or rejects the plan in a strict request. A key
+// checkPlanInHistory refuses to carry out a plan whose revision has been compacted, and warns in a preview. A key
 // that was deleted after the plan then looks like one that is still to be recreated, unless changes are selected.
 func (u *undoRun) checkPlanInHistory() error {
 	r := &u.req
-	strict, err := u.x.Query.Boolean(http.ParamStrict)
-	if err != nil || r.Index >= u.oldest || (r.Last > 0 && !r.Force) {
-		return err
+	if r.Index >= u.oldest || (r.Last > 0 && !r.Force) {
+		return nil
 	}
 	u.plan.Warning = fmt.Sprintf("revision %d is no longer in history, so keys that were deleted after the plan may be recreated", r.Index)
-	if strict && r.Apply {
-		return http.Unconfirmed(u.plan.Warning)
-	} else if r.Apply {
-		u.x.Log().Warn("an undo follows an outdated plan", "because", u.plan.Warning)
+	if r.Apply {
+		return &http.Problem{Status: nethttp.StatusConflict, Code: "unconfirmed", Text: u.plan.Warning, Hint: "review a new plan, and carry that out"}
 	}
 	return nil
 }
@@ -480,10 +477,12 @@ func (u *undoRun) run(ctx context.Context) (err error) {
 // the writes.
 func (u *undoRun) awaitReplication() error {
 	info, err := u.x.Store.Read(u.x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(command.View) error { return nil })
+	revision := max(info.Revision, u.sum.Index)
+	u.sum.Await = command.AwaitTimeout
 	if err == nil {
-		u.sum.Awaited = u.x.Await(u.waits, max(info.Revision, u.sum.Index))
+		u.sum.Awaited = u.x.Await(u.waits, revision)
 	}
-	return err
+	return u.sum.Awaited.Err(revision)
 }
 
 // log records an undo that was carried out, in full or in part.
@@ -538,8 +537,9 @@ func (u *undoRun) end(err error) error {
 	if u.req.Apply && err == nil { // an earlier run may have made some of the writes
 		_, err = u.awaitRequired(u.x, u.req.Prefix)
 	}
-	if u.req.Apply && err == nil && u.waits.Wanted() && u.awaitReplication() != nil {
-		u.sum.Await = command.AwaitTimeout
+	if u.req.Apply && err == nil && u.waits.Wanted() {
+		u.open() // so that the client gets the summary with the error
+		err = u.awaitReplication()
 	}
 	if err != nil && !u.x.Writer.Written() {
 		return err

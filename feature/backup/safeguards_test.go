@@ -48,7 +48,6 @@ func TestRoutes_ReportRefuseAndAcceptEffects(t *testing.T) {
 			return undo(ctx, "app/", client.UndoOptions{Archive: file(), Force: true})
 		}},
 		{"require", "backup require app/", command.EffectWeakenBackup, func(ctx context.Context) error { return c.RemoveJournalRequirement(ctx, "app/") }},
-		{"off", "kv put db/a 1", command.EffectWeakenBackup, func(ctx context.Context) error { return c.SetBackup(ctx, nil) }},
 		{"snapshot", grow, command.EffectMassDelete, func(ctx context.Context) error { _, err := c.Restore(ctx, file()); return err }},
 	} {
 		clitest.SucceedLines(t, strings.Split(tc.setup, ";")...)
@@ -82,8 +81,9 @@ func TestRestore_OrdinaryUseHasNoEffect(t *testing.T) {
 func TestBackup_WeakeningNeedsAllow(t *testing.T) {
 	startEnforced(t)
 	clitest.SucceedLines(t, "backup set --to "+t.TempDir(), "backup require app/", "backup require app/ --wait 9s")
-	for _, line := range []string{"backup set --keep 2d --wait 0", "backup require app/ --remove", "backup off --yes"} {
+	for _, line := range []string{"backup set --keep 2d --wait 0", "backup require app/ --remove"} {
 		clitest.WantLine(t, line, 1, "--allow weaken-backup")
 		clitest.SucceedLines(t, line+" --allow weaken-backup")
 	}
+	clitest.WantNoWarning(t, "backup off")
 }

@@ -17,7 +17,7 @@ import (
 
 // Node is the interface to the cluster member that a Service runs in.
 type Node interface {
-	Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error)
+	command.ViewReader
 	Propose(ctx context.Context, c command.Command) (command.Result, error)
 	tasklease.Leader
 	AckJournal(ctx context.Context, name string, ack command.JournalAck) (wanted uint64, err error)
@@ -37,7 +37,6 @@ type Service struct {
 	sorting chan struct{}
 	sharing sharingReport
 	self    command.Hello
-	origin  string // see journal.Home
 }
 
 // New returns the backup service of node n. now returns the node's wall clock time.
@@ -110,13 +109,16 @@ func (s *Service) JournalChanges(ctx context.Context, after command.PointInTime)
 
 // home implements journal.Config.Home.
 func (s *Service) home() journal.Home {
-	h := journal.Home{Epoch: s.state.Head().Cluster.Epoch, Members: map[string]string{}, ID: s.self.ID, Origin: s.origin}
+	h := journal.Home{Epoch: s.state.Head().Cluster.Epoch, Members: map[string]string{}}
 	h.Has = func(at command.PointInTime) bool {
 		_, err := s.state.ChangesAfter(at)
 		return err == nil
 	}
 	for _, m := range s.state.Members() {
 		h.Members[m.ID] = m.RaftAddr
+		if m.Role == command.RoleVoter {
+			h.Voters = append(h.Voters, m.ID)
+		}
 	}
 	h.Members[s.self.ID] = s.self.RaftAddr // the table has a new address only later
 	return h

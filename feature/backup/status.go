@@ -32,10 +32,9 @@ func (s *Service) Journals(ctx context.Context) ([]command.Journal, error) {
 	return all, err
 }
 
-// isOutdated reports whether the writer of j is too old for the current journal format. A missing version proves
-// that only once no member can have dropped it from the writer's report.
+// isOutdated reports whether the writer of j is too old for the current journal format.
 func (s *Service) isOutdated(j *command.Journal) bool {
-	return j.Location != "" && j.Name != command.BackupJournal && j.Level < command.LevelFleets && s.state.Level() >= command.LevelFleets
+	return j.Location != "" && j.Name != command.BackupJournal && j.Level < command.ProtocolFleets
 }
 
 // Backup returns the status of the backup as last reported to the leader, and the intervals that

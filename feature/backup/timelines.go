@@ -11,7 +11,7 @@ import (
 const listingTimeout = 3 * time.Second
 
 // FindTime is FindInHistory for a time, but also looks for abandoned timelines in the backup's
-// files. A rollback of the cluster's disks rolls the coverage records back too, so that they lack
+// files. A revert of the cluster's disks reverts the coverage records too, so that they lack
 // such a timeline until the backup's writer has reported it. If the backup cannot be read, the
 // records have to do, because an undo from history must not depend on the backup.
 func (s *Service) FindTime(ctx context.Context, at time.Time) (command.Found, error) {

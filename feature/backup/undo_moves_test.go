@@ -11,11 +11,11 @@ import (
 )
 
 func TestUndo_KeepsTheOnlyCopyOfMovedKeys(t *testing.T) {
-	clitest.StartStrictWithKeys(t, "app/a/k app/b/x app/b/y app/c/k")
+	clitest.StartInDirWithKeys(t, "app/a/k app/b/x app/b/y app/c/k")
 	clitest.SucceedLines(t, "snapshot save s.snap")
 	var moved display.WriteReport
 	_ = json.Unmarshal([]byte(clitest.SucceedLines(t, "kv mv --recurse app/a/ app/b/ --json")), &moved)
-	clitest.SucceedLines(t, "send app/c/ --to here/app/d/ --mode move --yes --reason tidying")
+	clitest.SucceedLines(t, "copy send app/c/ --to here/app/d/ --mode move --yes --reason tidying")
 	undo := fmt.Sprintf("undo --yes --first-rev %d ", moved.Index)
 	clitest.WantLine(t, undo+"app/b/", 1, "only copy")
 	clitest.WantLine(t, undo+"app/d/", 1, "only copy")
@@ -24,7 +24,7 @@ func TestUndo_KeepsTheOnlyCopyOfMovedKeys(t *testing.T) {
 }
 
 func TestUndo_FindsAMoveAmongManyOtherChanges(t *testing.T) {
-	clitest.StartStrictWithKeys(t, "old/k app/a")
+	clitest.StartInDirWithKeys(t, "old/k app/a")
 	var moved display.WriteReport
 	_ = json.Unmarshal([]byte(clitest.SucceedLines(t, "kv mv old/k app/z --json")), &moved)
 	for i := range cliutil.StepsShown + 20 {
@@ -37,15 +37,15 @@ func TestUndo_KeepsKeysThatAnotherClusterHasMovedHere(t *testing.T) {
 	b := "http://" + clitest.StartMirrorPair(t, "m/a c/a")
 	var before display.WriteReport
 	_ = json.Unmarshal([]byte(clitest.SucceedLines(t, "kv put other 1 --json --http-addr "+b)), &before)
-	clitest.SucceedLines(t, "send m/ --mode move --yes --reason tidying --to "+b, "send c/ --to "+b)
+	clitest.SucceedLines(t, "copy send m/ --mode move --yes --reason tidying --to "+b, "copy send c/ --to "+b)
 	undo := fmt.Sprintf("undo --yes --http-addr %s --first-rev %d ", b, before.Index)
 	clitest.WantLine(t, undo+"m/", 1, "only copy")
 	clitest.SucceedLines(t, undo+"c/")
 }
 
 func TestUndo_OfAMovesSourceAndThenItsTargetLosesNothing(t *testing.T) {
-	clitest.StartStrictWithKeys(t, "k")
-	for _, move := range []string{"kv mv --recurse from/ to/", "send from/ --to here/to/ --mode move --yes"} {
+	clitest.StartInDirWithKeys(t, "k")
+	for _, move := range []string{"kv mv --recurse from/ to/", "copy send from/ --to here/to/ --mode move --yes"} {
 		var before display.WriteReport
 		_ = json.Unmarshal([]byte(clitest.SucceedLines(t, "kv put from/a 1 --json")), &before)
 		clitest.SucceedLines(t, move)

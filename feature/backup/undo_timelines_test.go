@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
 )
 
-func TestUndo_RejectsATimeOfATimelineThatARollbackAbandoned(t *testing.T) {
+func TestUndo_RejectsATimeOfATimelineThatARevertAbandoned(t *testing.T) {
 	l := clitest.NewNode(t)
 	clitest.StartNodeWithKeys(t, l, "a")
 	clitest.Succeed(t, "backup", "set", "--to", filepath.Join(filepath.Dir(l.Config.DataDir), "backup"))

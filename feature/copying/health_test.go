@@ -20,7 +20,7 @@ func TestConditions_NameTheJob(t *testing.T) {
 		{command.JobProgress{State: command.JobPaused}, "mirror_paused:j"},
 	} {
 		got := ""
-		for _, found := range Conditions([]command.Job{{JobSpec: command.JobSpec{ID: "j", Kind: command.JobMirror}, JobProgress: c.progress}}) {
+		for _, found := range Conditions([]command.Job{{ID: "j", Kind: command.JobMirror, JobProgress: c.progress}}) {
 			got += found.Code + ":" + found.Subject
 			if strings.Contains(found.Cause, "%!") {
 				t.Errorf("malformed cause %q", found.Cause)

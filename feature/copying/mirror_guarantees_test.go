@@ -14,7 +14,6 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/display"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
@@ -33,10 +32,10 @@ func startMigration(t *testing.T) string {
 func TestImport_NamesTheKeysThatItLeavesOut(t *testing.T) {
 	long.Skip(t)
 	from := "consul://" + startMigration(t) + "/m/"
-	clitest.WantOnStderr(t, 0, "m/member", "import", "--once", "--from", from, "--prefix", "once/", "--json")
-	clitest.Succeed(t, "import", "--id", "m", "--from", from)
-	clitest.WantOnStderr(t, 0, "m/member", "jobs", "switch", "m")
-	clitest.Succeed(t, "import", "--once", "--from", from, "--prefix", "once/", "--allow-permanent")
+	clitest.WantOnStderr(t, 0, "m/member", "migrate", "from", "--once", from, "--prefix", "once/", "--json")
+	clitest.Succeed(t, "migrate", "from", "--id", "m", from)
+	clitest.WantOnStderr(t, 0, "m/member", "copy", "jobs", "switch", "m", "--allow=break-lock")
+	clitest.Succeed(t, "migrate", "from", "--once", from, "--prefix", "once/", "--allow-permanent")
 	clitest.Succeed(t, "kv", "get", "once/member")
 }
 
@@ -51,10 +50,8 @@ func TestImport_GuardsKeysOfUnknownSessions(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i, from := range []string{"consul://" + consul.Listener.Addr().String(), file} {
-		args := []string{"import", "--once", "--yes", "--from", from, "--from-prefix", "m/", "--prefix"}
-		t.Setenv(cliutil.StrictVariable, "0")
-		clitest.WantOnStderr(t, 0, "m/member", append(args, fmt.Sprint(i, "/warned/"))...)
-		t.Setenv(cliutil.StrictVariable, "1")
+		args := []string{"migrate", "from", "--once", "--yes", from, "--from-prefix", "m/", "--prefix"}
+		clitest.WantOnStderr(t, 0, "m/member", append(args, fmt.Sprint(i, "/accepted/"), "--allow=lifetime")...)
 		clitest.WantOnStderr(t, 1, "m/member", append(args, fmt.Sprint(i, "/refused/"))...)
 		clitest.WantOnStderr(t, 0, "", append(args, fmt.Sprint(i, "/allowed/"), "--allow-permanent")...)
 		clitest.Succeed(t, "kv", "get", fmt.Sprint(i, "/allowed/member"))
@@ -67,30 +64,18 @@ func TestImport_GuardsKeysOfUnknownSessions(t *testing.T) {
 func TestMirror_GuardsAnEndWithoutASwitchover(t *testing.T) {
 	long.Skip(t)
 	from := "consul://" + startMigration(t) + "/m/"
-	clitest.Succeed(t, "import", "--id", "timed", "--from", from, "--prefix", "timed/")
-	clitest.WantOnStderr(t, 0, "paused for 1h0m", "jobs", "end", "timed")
-	clitest.WantOnStderr(t, 1, "no locks are granted", "lock", "--try", "timed/job", "--", "true")
-
-	t.Setenv(cliutil.StrictVariable, "1")
-	for _, args := range [][]string{{"jobs", "end"}, {"mirrors", "release"}} {
-		id, prefix := args[1], args[1]+"/"
-		clitest.Succeed(t, "operator", "lock-pause", "end", "--yes")
-		clitest.Succeed(t, "import", "--id", id, "--from", from, "--prefix", prefix)
+	for _, args := range [][]string{{"copy", "jobs", "end"}, {"copy", "mirrors", "release"}} {
+		id, prefix := args[2], args[2]+"/"
+		clitest.Succeed(t, "migrate", "from", "--id", id, from, "--prefix", prefix)
 		if id == "release" {
-			_, row, _ := strings.Cut(clitest.Succeed(t, "mirrors").Out, "\n")
+			_, row, _ := strings.Cut(clitest.Succeed(t, "copy", "mirrors").Out, "\n")
 			id = strings.Fields(row)[0]
 		}
 		clitest.WantOnStderr(t, 1, "permanent", append(args, id, "--yes")...)
-		clitest.WantOnStderr(t, 0, "lock-pause end", append(args, id, "--yes", "--allow-permanent")...)
+		clitest.WantOnStderr(t, 0, "lock-pause end", append(args, id, "--yes", "--allow=lifetime")...)
 		clitest.WantOnStderr(t, 1, "no locks are granted", "lock", "--try", prefix+"job", "--", "true")
 		clitest.Succeed(t, "lock", "--try", "elsewhere", "--", "true")
-		// A rebuild keeps only those pauses of keys that have no end.
-		file := filepath.Join(t.TempDir(), "own.snap")
-		clitest.Succeed(t, "snapshot", "save", file)
-		r := clitest.Succeed(t, "restore", "--from", file, "--data-dir", filepath.Join(t.TempDir(), "new"), "--node", "n1", "--site", "home", "--json")
-		if !strings.Contains(r.Out, `"LocksWithheld": true`) {
-			t.Errorf("%q: %+v", args, r)
-		}
+		clitest.Succeed(t, "operator", "lock-pause", "end", "--yes")
 	}
 }
 
@@ -101,26 +86,25 @@ func TestJobsSwitch_StopsIfFencingTokensWouldGoBack(t *testing.T) {
 	clitest.SucceedLines(t, "lock switched/job -- true", "operator advance-revision --yes", "operator lock-pause end --yes")
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "a")
 	for _, id := range []string{"switched", "forced", "ended"} {
-		clitest.Succeed(t, "mirror", id+"/", "--id", id, "--from", "http://"+source.Config.HTTP)
+		clitest.Succeed(t, "copy", "mirror", id+"/", "--id", id, "--from", "http://"+source.Config.HTTP)
 	}
-	t.Setenv(cliutil.StrictVariable, "1")
 	advice := regexp.MustCompile(`operator advance-revision --after-rev \d+`)
-	clitest.WantOnStderr(t, 0, "--after-rev", "jobs", "end", "ended", "--yes")
-	if out := clitest.SucceedLines(t, "jobs switch forced --yes"); !advice.MatchString(out) {
+	clitest.WantOnStderr(t, 0, "--after-rev", "copy", "jobs", "end", "ended", "--yes")
+	if out := clitest.SucceedLines(t, "copy jobs switch forced --allow break-lock"); !advice.MatchString(out) {
 		t.Errorf("a confirmed switchover gives no advice: %s", out)
 	}
-	r := clitest.Run(t, "", "jobs", "switch", "switched")
+	r := clitest.Run(t, "", "copy", "jobs", "switch", "switched")
 	if r.Status == 0 || !advice.MatchString(r.Err) {
 		t.Fatalf("the switchover does not stop: %+v", r)
 	}
-	clitest.SucceedLines(t, advice.FindString(r.Err)+" --yes", "jobs switch switched")
+	clitest.SucceedLines(t, advice.FindString(r.Err)+" --yes", "copy jobs switch switched")
 }
 
 func TestJobsSwitch_PausesHeldAndReservedLocks(t *testing.T) {
 	long.Skip(t)
 	source := clitest.NewNode(t)
-	clitest.StartNodeWithKeys(t, source, "free/a", "timed/a", "held/a", "revoked/a", "deleted/a")
-	for _, id := range []string{"timed", "held", "revoked", "deleted"} {
+	clitest.StartNodeWithKeys(t, source, "free/a", "held/a", "revoked/a", "deleted/a")
+	for _, id := range []string{"held", "revoked", "deleted"} {
 		session := strings.TrimSpace(clitest.Succeed(t, "session", "create", "--ttl", "1h", "--lock-delay", "60s").Out)
 		source.Request("PUT", "/v1/lock/"+id+"/k?session="+session, "")
 		if id == "revoked" {
@@ -131,51 +115,41 @@ func TestJobsSwitch_PausesHeldAndReservedLocks(t *testing.T) {
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "a")
 	wantSwitch := func(id, note string, lockStatus int) {
 		t.Helper()
-		if r := clitest.Run(t, "", "jobs", "switch", id, "--yes"); r.Status != 0 || !strings.Contains(r.Out, note) {
+		if r := clitest.Run(t, "", "copy", "jobs", "switch", id, "--allow=break-lock"); r.Status != 0 || !strings.Contains(r.Out, note) {
 			t.Errorf("%s: %+v, want %q", id, r, note)
 		}
 		clitest.WantOnStderr(t, lockStatus, "", "lock", "--try", id+"/k", "--", "true")
 	}
-	for _, id := range []string{"free", "timed", "held", "revoked", "deleted"} {
-		clitest.Succeed(t, "mirror", id+"/", "--id", id, "--from", "http://"+source.Config.HTTP)
+	for _, id := range []string{"free", "held", "revoked", "deleted"} {
+		clitest.Succeed(t, "copy", "mirror", id+"/", "--id", id, "--from", "http://"+source.Config.HTTP)
 	}
-	wantSwitch("timed", "paused for 1h1m", 1)
-	t.Setenv(cliutil.StrictVariable, "1")
 	wantSwitch("free", "done", 0)
 	for _, id := range []string{"held", "revoked", "deleted"} {
-		clitest.WantOnStderr(t, 1, "second holder", "jobs", "switch", id)
+		clitest.WantOnStderr(t, 1, "second holder", "copy", "jobs", "switch", id)
 		wantSwitch(id, "lock-pause end", 1)
-	}
-	// A rebuild keeps only those pauses of keys that have no end.
-	file := filepath.Join(t.TempDir(), "own.snap")
-	clitest.Succeed(t, "snapshot", "save", file)
-	r := clitest.Succeed(t, "restore", "--from", file, "--data-dir", filepath.Join(t.TempDir(), "new"), "--node", "n1", "--site", "home", "--json")
-	if !strings.Contains(r.Out, `"LocksWithheld": true`) {
-		t.Errorf("the pause ends by itself: %+v", r)
 	}
 }
 
 func TestKVImport_GuardsTheLockedKeysOfAListing(t *testing.T) {
-	clitest.StartStrictWithACLs(t)
+	clitest.StartInDirWithACLs(t)
 	clitest.EditFile(t, "held.json", `[{"Key": "m/held", "Value": "MQ==", "Session": "s"}]`)
 	clitest.EditFile(t, "free.json", `[{"Key": "m/free", "Value": "MQ==", "Session": ""}]`)
 	clitest.WantLine(t, "kv import held.json", 1, "lifetime:")
-	clitest.WantLine(t, "send m/ --file held.json --to here", 1, "--allow lifetime")
+	clitest.WantLine(t, "copy send m/ --file held.json --to here", 1, "--allow lifetime")
 	clitest.SucceedLines(t, "kv import free.json")
 }
 
 func TestUndo_GuardsTheSessionKeysOfAFormerMirror(t *testing.T) {
 	long.Skip(t)
-	clitest.Succeed(t, "mirror", "m/", "--id", "m", "--from", startMigration(t))
+	clitest.Succeed(t, "copy", "mirror", "m/", "--id", "m", "--from", startMigration(t))
 	revision := func() uint64 {
 		var written display.WriteReport
 		_ = json.Unmarshal([]byte(clitest.SucceedLines(t, "kv incr counter --json")), &written)
 		return written.Index
 	}
 	mirrored := revision()
-	clitest.SucceedLines(t, "jobs switch m")
+	clitest.SucceedLines(t, "copy jobs switch m --allow break-lock")
 	released := revision()
-	t.Setenv(cliutil.StrictVariable, "1")
 	clitest.WantLine(t, fmt.Sprint("undo m/ --yes --rev ", mirrored), 1, "--allow lifetime")
 	clitest.WantLine(t, fmt.Sprint("kv export m/ --rev ", mirrored), 0, "maybe_ephemeral")
 	clitest.WantNoWarning(t, "kv delete m/plain", fmt.Sprint("undo m/ --yes --rev ", released))

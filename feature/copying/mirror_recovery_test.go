@@ -18,7 +18,7 @@ func TestJobsSwitch_WaitsForTheRequiredJournalsOfTheTarget(t *testing.T) {
 	ctx, stall := context.WithCancel(t.Context())
 	acknowledge := func() {
 		now, _ := lost.BaseHeader(ctx, c, command.BaseRequest{})
-		_, _ = c.AckJournal(ctx, "j", command.JournalAck{Location: "/journal", Level: command.Level, Durable: now.Moment})
+		_, _ = c.AckJournal(ctx, "j", command.JournalAck{Location: "/journal", Level: command.Protocol, Durable: now.Moment})
 	}
 	acknowledge()
 	var writer sync.WaitGroup

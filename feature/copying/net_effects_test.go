@@ -1,15 +1,10 @@
 package copying_test
 
 import (
-	"os"
 	"strings"
 	"testing"
 
-	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
-	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/testutil/agenttest"
 )
 
 // startWithShop starts a node with the given keys, and an edge at shop-1 that holds config/. The CLI is strict.
@@ -26,7 +21,6 @@ func startWithShop(t *testing.T, keys string) {
 		return strings.Contains(clitest.Run(t, "", "nodes").Out, "shop-1")
 	})
 	t.Chdir(t.TempDir())
-	t.Setenv(cliutil.StrictVariable, "1")
 }
 
 func TestEffects_DescribeTheNetResultAtSites(t *testing.T) {
@@ -35,11 +29,10 @@ func TestEffects_DescribeTheNetResultAtSites(t *testing.T) {
 	// A strict script may publish the same files again, but not new ones.
 	clitest.SucceedLines(t, "kv put staging/conf 1", "kv pull staging/ work")
 	clitest.WantLine(t, "kv sync work config/app/", 1, "--allow expose")
-	clitest.SucceedLines(t, "kv sync work config/app/ --allow-wider", "kv put staging/conf 2", "kv pull staging/ work", "kv sync work config/app/")
+	clitest.SucceedLines(t, "kv sync work config/app/ --allow expose", "kv put staging/conf 2", "kv pull staging/ work", "kv sync work config/app/")
 	clitest.SucceedLines(t, "kv put staging/new 3", "kv pull staging/ work")
 	clitest.WantLine(t, "kv sync work config/app/", 1, "--allow expose")
 	clitest.SucceedLines(t, "kv sync work config/app/ --allow expose")
-	clitest.Enforce(t, os.Getenv("HOLDFAST_HTTP_ADDR"))
 
 	for _, from := range []string{"saved", "hq"} {
 		clitest.SucceedLines(t, strings.Split(strings.ReplaceAll("kv pull @/ @;kv render @/ -o @.yaml", "@", from), ";")...)
@@ -79,16 +72,15 @@ func TestEffects_DescribeTheNetResultAtSites(t *testing.T) {
 }
 
 func TestCopy_ExposesOnlyTheValuesThatItChanges(t *testing.T) {
-	clitest.StartStrictWithACLs(t, "public/k", "secret/k")
+	clitest.StartInDirWithACLs(t, "public/k", "secret/k")
 	clitest.Run(t, `key_prefix "public/" {policy="read"}`, "acl", "policy", "put", "public", "-")
 	clitest.SucceedLines(t, "acl token update anonymous --policy public", "kv put public/k same", "kv put secret/k same")
-	clitest.WantNoWarning(t, "kv cp --overwrite secret/k public/k", "kv put secret/k password")
-	clitest.WantLine(t, "kv cp --overwrite secret/k public/k", 1, "--allow expose")
+	clitest.WantNoWarning(t, "kv cp --overwrite --recurse secret/ public/", "kv put secret/k password")
+	clitest.WantLine(t, "kv cp --overwrite --recurse secret/ public/", 1, "--allow expose")
 }
 
 func TestEffects_RenamingIsAMassDeleteOnlyIfNoNameRemains(t *testing.T) {
-	clitest.StartStrictWithKeys(t, "k")
-	clitest.Enforce(t, os.Getenv("HOLDFAST_HTTP_ADDR"))
+	clitest.StartInDirWithKeys(t, "k")
 	for _, line := range []string{"kv sync --prune --yes dir app/", "kv load --prune --yes doc.yaml app/", "copy send src/ --to here/app/ --mode repair --yes"} {
 		for pairs, status := range map[string]int{
 			"a=x newb=two newc=z":      0,
@@ -111,32 +103,4 @@ func TestEffects_RenamingIsAMassDeleteOnlyIfNoNameRemains(t *testing.T) {
 			clitest.SucceedLines(t, line+" --allow mass-delete")
 		}
 	}
-}
-
-func TestCopies_ListsTheJobsThatATokenMayKnow(t *testing.T) {
-	agenttest.Simulate(t, func(w *agenttest.World) {
-		h := w.StartHomeWithACLs()
-		h.Put("app/db/k", "v")
-		_, err := h.KV().StartJob(w.Ctx, command.JobSpec{
-			ID: "m", Kind: command.JobMirror, From: command.Endpoint{Prefix: "app/"}, To: []command.Endpoint{{Prefix: "standby/"}}, Except: []string{"secret/"},
-		})
-		w.Must(err)
-		for prefix, jobs := range map[string]int{"": 1, "app/": 1, "standby/db/": 1, "other/": 0} {
-			if got, err := h.KV().Copies(w.Ctx, prefix); err != nil || len(got.Jobs) != jobs {
-				w.Errorf("%q: %+v, %v", prefix, got, err)
-			}
-		}
-		policy, _, err := h.KV().PutPolicy(w.Ctx, client.Policy{Name: "db", Rules: `key_prefix "app/db/" { policy = "read" }`})
-		w.Must(err)
-		token, _, err := h.KV().PutToken(w.Ctx, client.Token{Policies: []client.Link{{ID: policy.ID}}})
-		w.Must(err)
-		reader := h.As(token.SecretID)
-		got, err := reader.Copies(w.Ctx, "app/db/")
-		if err != nil || len(got.Jobs) != 1 || got.Jobs[0].From.Prefix != "app/db/" || got.Jobs[0].To[0].Prefix != command.Hidden || len(got.Jobs[0].Except) > 0 {
-			w.Errorf("%+v, %v", got, err)
-		}
-		if _, err := reader.Copies(w.Ctx, "standby/"); err == nil {
-			w.Error("the token may not read the prefix")
-		}
-	})
 }

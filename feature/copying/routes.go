@@ -25,16 +25,10 @@ func AddRoutes(s *http.Server, jobs Jobs, cfg Config) {
 	s.Handle("PUT", "/v1/move", putMove, http.RuleData, http.Options{Params: http.ParamsOfWaits, Edge: true, Effects: http.AlwaysChecked})
 
 	// Jobs between clusters. Creating a job requires operator:write, because a job makes nodes
-	// connect to any address that it names.
-	s.Handle("GET", jobsPath, a.jobHandler((*jobRequest).list), http.RuleOperatorRead, http.Options{
-		Params: http.ParamsOfConsistency | http.ParamSet(http.ParamIn), ReadBarrier: true,
-	})
+	// connect to any address that it names. The parameter strict is accepted, but its checks are always made.
+	s.Handle("GET", jobsPath, a.jobHandler((*jobRequest).list), http.RuleOperatorRead, http.Options{Params: http.ParamsOfConsistency, ReadBarrier: true})
 	s.Handle("POST", jobsPath, a.jobHandler((*jobRequest).create), http.RuleOperatorWrite, http.Options{
 		Effects: http.AlwaysChecked, Action: http.LoggedElsewhere,
-	})
-	s.Handle("GET", "/v1/copies/*prefix", a.getCopies, http.RuleData, http.Options{Params: http.ParamsOfConsistency, ReadBarrier: true})
-	s.Handle("POST", "/v1/ended-jobs", a.jobHandler((*jobRequest).remember), http.RuleOperatorWrite, http.Options{
-		Action: "recorded a send that a client has run",
 	})
 	s.Handle("GET", "/v1/jobs/:id", a.jobHandler((*jobRequest).get), http.RuleOperatorRead, http.Options{Params: http.ParamsOfConsistency, ReadBarrier: true})
 	s.Handle("DELETE", "/v1/jobs/:id", a.jobHandler((*jobRequest).end), http.RuleOperatorWrite, http.Options{

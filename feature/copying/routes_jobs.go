@@ -24,8 +24,8 @@ type Jobs interface {
 	Create(ctx context.Context, by command.Author, spec command.JobSpec) (command.Job, error)
 	Pause(ctx context.Context, id string) (command.Job, error)
 	Resume(ctx context.Context, by command.Author, id string, renewed []command.JobRenewal) (command.Job, error)
-	Switch(ctx context.Context, id string, strict, pauseLocks bool) (command.Job, error)
-	End(ctx context.Context, by command.Author, id string, abandon, pauseLocks bool) error
+	Switch(ctx context.Context, id string, lifetime, breakLock bool) (command.Job, error)
+	End(ctx context.Context, by command.Author, id string, abandon bool) error
 }
 
 const (
@@ -55,9 +55,6 @@ func (a *api) jobHandler(respond func(*jobRequest) (any, error)) http.HandlerFun
 }
 
 func (r *jobRequest) list() (any, error) {
-	if r.x.Query.Has(http.ParamIn) && r.x.Query.Get(http.ParamIn) != "history" {
-		return nil, http.BadRequest("Invalid in: it must be history").Advise("omit it to list only the current jobs")
-	}
 	jobs, err := r.jobs.List(r.ctx)
 	for i := range jobs {
 		jobs[i] = visibleJob(r.x, jobs[i])
@@ -73,10 +70,6 @@ func (r *jobRequest) get() (any, error) {
 func (r *jobRequest) pause() (any, error) { return r.changeState(r.jobs.Pause) }
 
 func (r *jobRequest) switchOver() (any, error) {
-	strict, err := r.x.Query.Boolean(http.ParamStrict)
-	if err != nil {
-		return nil, err
-	}
 	force, err := r.x.Query.Boolean(http.ParamForce)
 	if err != nil {
 		return nil, err
@@ -85,7 +78,7 @@ func (r *jobRequest) switchOver() (any, error) {
 		return nil, err
 	}
 	return r.changeState(func(ctx context.Context, id string) (command.Job, error) {
-		return r.jobs.Switch(ctx, id, strict && !force, strict)
+		return r.jobs.Switch(ctx, id, r.x.Allows(command.EffectLifetime), force || r.x.Allows(command.EffectBreakLock))
 	})
 }
 
@@ -131,10 +124,6 @@ func (r *jobRequest) end() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	strict, err := r.x.Query.Boolean(http.ParamStrict)
-	if err != nil {
-		return nil, err
-	}
 	releases := func(j *command.Job) bool {
 		return !abandon && j.Kind == command.JobMirror && j.State != command.JobDone
 	}
@@ -151,7 +140,7 @@ func (r *jobRequest) end() (any, error) {
 		return nil, err
 	}
 	r.x.NoteChange("job", auditedJob(r.jobForAudit()), nil)
-	return true, r.jobs.End(r.ctx, r.by, r.id, abandon, strict)
+	return true, r.jobs.End(r.ctx, r.by, r.id, abandon)
 }
 
 // auditedJob describes a job in the audit log, without its list of keys and its CA certificates.

@@ -71,7 +71,7 @@ func copyKeys(x *http.Exchange, move bool) error {
 
 		if key := step.Result.MaybeEphemeral; key != "" && x.Request.Header.Get(command.HeaderKeepTTLs) == "true" {
 			refusal := command.ErrKeyLocked.With("%q may end with a session that this node does not know, but a copy would be permanent", key)
-			refusal.Hint = "copy at a voter or learner of the cluster that owns the key, or confirm with holdfast kv cp --allow-permanent"
+			refusal.Hint = "copy at a voter or learner of the cluster that owns the key, or confirm with holdfast kv cp --allow lifetime"
 			return refusal
 		}
 		if req.After == "" && step.Result.After != "" {
@@ -98,10 +98,8 @@ func copyKeys(x *http.Exchange, move bool) error {
 // because a condition on so large a prefix would hold up all other writes.
 func replyStep(x *http.Exchange, req *keycopy.Request, res command.CopyResult) error {
 	if req.Progress != "" && res.After == "" && !res.SourceChanged {
-		if _, err := x.Store.Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) (err error) {
-			res.SourceChanged, err = req.ChangedDuringLastStep(v)
-			return err
-		}); err != nil {
+		var err error
+		if res.SourceChanged, err = command.ReadWith(x.Context(), x.Store, command.ReadConsistent, req.ChangedDuringLastStep); err != nil {
 			return command.ErrOutcomeUnknown.With("the last step was applied, but the source could not be checked for changes: %v", err)
 		}
 	}

@@ -34,10 +34,6 @@ func (a *api) getMirrors(x *http.Exchange) error {
 // deleteMirror serves DELETE /v1/mirrors/ID. The mirror's keys remain, and become ordinary writable
 // keys.
 func (a *api) deleteMirror(x *http.Exchange) error {
-	strict, err := x.Query.Boolean(http.ParamStrict)
-	if err != nil {
-		return err
-	}
 	all, err := a.mirrors(x, command.ReadOptions{Mode: command.ReadConsistent})
 	if i := slices.IndexFunc(all, func(m remotecopy.Owned) bool { return m.ID == x.PathArg() }); i >= 0 {
 		if !x.MayReadScope(all[i].Scope) {
@@ -49,7 +45,7 @@ func (a *api) deleteMirror(x *http.Exchange) error {
 		}); err != nil {
 			return err
 		}
-		_, err = a.serveRemoteCopy(x, &remotecopy.Request{Scope: all[i].Scope, Release: all[i].ID, PauseLocks: strict})
+		_, err = a.serveRemoteCopy(x, &remotecopy.Request{Scope: all[i].Scope, Release: all[i].ID})
 		x.NoteChange("mirror", all[i].Mirror, nil)
 	} else if err == nil {
 		err = command.ErrJobNotFound.With("%q", x.PathArg())

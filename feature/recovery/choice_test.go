@@ -8,7 +8,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 )
 
@@ -18,7 +17,7 @@ func member(site, name string, revision uint64) command.Standing {
 }
 
 func report(epoch, latest uint64, members ...command.Standing) Report {
-	return Report{Survivors: client.Survivors{Cluster: "c", HomeSite: "home", Epoch: epoch, LatestEpoch: latest, Members: members}}
+	return Report{Cluster: "c", HomeSite: "home", Epoch: epoch, LatestEpoch: latest, Members: members}
 }
 
 func voters(a, b, c uint64) []command.Standing {
@@ -39,7 +38,7 @@ func TestAssess_FindsAQuorum(t *testing.T) {
 		"fenced majority":           {reports: []Report{report(1, 2, voters(5, 5, 5)...)}},
 		"successor and old learner": {reports: []Report{report(2, 2, member("home", "m", 9)), report(1, 1, voters(0, 0, 0)...)}, quorum: true},
 		"node without a report":     {reports: []Report{{Running: true}}, err: ErrUnknownQuorum},
-		"two clusters":              {reports: []Report{report(1, 1), {Survivors: client.Survivors{Cluster: "d"}}}, err: ErrTwoClusters},
+		"two clusters":              {reports: []Report{report(1, 1), {Cluster: "d"}}, err: ErrTwoClusters},
 	} {
 		if s, err := Assess(Survey{Reports: c.reports}); s.Quorum != c.quorum || !errors.Is(err, c.err) {
 			t.Errorf("%s: quorum %v, error %v", name, s.Quorum, err)

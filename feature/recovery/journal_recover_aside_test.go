@@ -44,7 +44,7 @@ func TestJournalRecover_KeepsNewerValuesThanThoseOfASetAsideFile(t *testing.T) {
 			if err := os.WriteFile(file, []byte(lines.String()), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			if r := clitest.Run(t, "", "journal", "recover", file, "--yes"); r.Status != 1 || !strings.Contains(r.Out, "recovered 2 keys; 2 conflicts") {
+			if r := clitest.Run(t, "", "backup", "journal", "recover", file, "--yes"); r.Status != 1 || !strings.Contains(r.Out, "recovered 2 keys; 2 conflicts") {
 				t.Fatalf("%+v", r)
 			}
 			clitest.Succeed(t, "kv", "list").WantOutput(t, "changed\nlost\nshared\n")
@@ -57,14 +57,14 @@ func TestJournalRecover_KeepsNewerValuesThanThoseOfASetAsideFile(t *testing.T) {
 			if err := os.WriteFile(file, fmt.Appendf(nil, `{"revision":%d,"op":"put","key":"intact","value":"eA==","incomplete":true}`, revision), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			if r := clitest.Run(t, "", "journal", "recover", file, "--yes"); r.Status != 1 || !strings.Contains(r.Out, "recovered 1 key;") || !strings.Contains(r.Err, "incomplete") {
+			if r := clitest.Run(t, "", "backup", "journal", "recover", file, "--yes"); r.Status != 1 || !strings.Contains(r.Out, "recovered 1 key;") || !strings.Contains(r.Err, "incomplete") {
 				t.Errorf("an incomplete file: %+v", r)
 			}
 			for change, want := range map[string]string{`"op":"put","key":"last"`: "recovered 1 key;", `"op":"none"`: "recovered 0 keys;"} {
 				if err := os.WriteFile(file, fmt.Appendf(nil, `{"revision":%d,%s,"incomplete":true,"compacted":%[1]d}`, revision, change), 0o600); err != nil {
 					t.Fatal(err)
 				}
-				if r := clitest.Run(t, "", "journal", "recover", file, "--yes"); r.Status != 1 || !strings.Contains(r.Out, want) || !strings.Contains(r.Err, "may still exist") {
+				if r := clitest.Run(t, "", "backup", "journal", "recover", file, "--yes"); r.Status != 1 || !strings.Contains(r.Out, want) || !strings.Contains(r.Err, "may still exist") {
 					t.Errorf("a file without deletes: %+v", r)
 				}
 			}
@@ -77,16 +77,17 @@ func TestJournalRecover_RejectsAnotherKindOfFile(t *testing.T) {
 	if err := os.WriteFile(file, []byte(`{"key":"a","value":"eA=="}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	clitest.Run(t, "", "journal", "recover", file).WantError(t, "is not a set-aside file")
+	clitest.Run(t, "", "backup", "journal", "recover", file).WantError(t, "is not a set-aside file")
 }
 
 func TestKVImport_DoesNotTurnASetAsideDeleteIntoAnEmptyValue(t *testing.T) {
 	n := clitest.NewFakeNode(t)
 	const put = `{"revision":7,"op":"put","key":"a","flags":0,"value":"eA=="}` + "\n"
-	if r := clitest.Run(t, put+put, "kv", "import"); r.Status != 0 || strings.Count(r.Err, "holdfast backup journal recover") != 1 {
+	if r := clitest.Run(t, put+put, "kv", "import"); r.Status != 1 || strings.Count(r.Err, "holdfast backup journal recover") != 1 {
 		t.Errorf("%+v", r)
 	}
-	if r := clitest.Run(t, `{"revision":8,"op":"delete","key":"a","flags":0,"value":null}`, "kv", "import"); r.Status != 1 || !strings.Contains(r.Err, "is a delete") {
+	clitest.Run(t, put, "kv", "import", "--allow", "overwrite").WantResult(t, 0)
+	if r := clitest.Run(t, `{"revision":8,"op":"delete","key":"a","flags":0,"value":null}`, "kv", "import", "--allow", "overwrite"); r.Status != 1 || !strings.Contains(r.Err, "is a delete") {
 		t.Errorf("%+v", r)
 	}
 	if got := string(n.Entries["a"].Value); got != "x" {
@@ -103,7 +104,7 @@ func TestJournalRecover_LeavesExpiryToTheCluster(t *testing.T) {
 {"revision":103,"op":"delete","key":"heartbeat","expired":true}
 {"revision":104,"op":"delete","key":"permanent","expired":true}
 {"revision":105,"op":"delete","key":"deleted"}`)
-	clitest.WantLine(t, "journal recover aside --yes", 0, "expired in the lost writes")
+	clitest.WantLine(t, "backup journal recover aside --yes", 0, "expired in the lost writes")
 	clitest.Succeed(t, "kv", "list").WantOutput(t, "heartbeat\n")
 }
 
@@ -112,7 +113,7 @@ func TestJournalRecover_KeepsAKeyThatWasWrittenAgainWithItsTTL(t *testing.T) {
 	t.Chdir(t.TempDir())
 	clitest.SucceedLines(t, "kv put live x --ttl 1h", "kv put idle x --ttl 1h", "operator advance-revision --yes", "kv put live x --ttl 1h", "operator advance-revision --yes")
 	clitest.EditFile(t, "aside", `{"revision":101,"op":"delete","key":"live"} {"revision":102,"op":"delete","key":"idle"}`)
-	clitest.WantLine(t, "journal recover aside --yes", 1, "written again")
+	clitest.WantLine(t, "backup journal recover aside --yes", 1, "written again")
 	clitest.Succeed(t, "kv", "list").WantOutput(t, "live\npermanent\n")
 }
 
@@ -128,7 +129,7 @@ func TestJournalRecover_KeepsLaterWritesThatChangedNothing(t *testing.T) {
 		fmt.Fprintf(&lost, `{"revision":101,"op":"put","key":%q,"value":"eQ=="}`, key)
 	}
 	clitest.EditFile(t, "aside", lost.String())
-	clitest.WantLine(t, "journal recover aside --yes", 1, "kept 6 conflicts")
+	clitest.WantLine(t, "backup journal recover aside --yes", 1, "kept 6 conflicts")
 	clitest.Succeed(t, "kv", "list").WantOutput(t, "deleted-not\nidle\nput\ntxn/put\n")
 }
 
@@ -148,5 +149,5 @@ func TestJournalRecover_IgnoresManyDeletesUnderAnotherPrefix(t *testing.T) {
 		fmt.Fprintf(&lost, `{"revision":101,"op":"put","key":"orders/%d"} {"revision":101,"op":"put","key":"cache/%[1]d-0/k"}`, i)
 	}
 	clitest.EditFile(t, "aside", lost.String())
-	clitest.WantLine(t, "journal recover aside --yes", 1, "recovered 200 keys; 200 conflicts")
+	clitest.WantLine(t, "backup journal recover aside --yes", 1, "recovered 200 keys; 200 conflicts")
 }

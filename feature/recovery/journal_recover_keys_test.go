@@ -42,7 +42,7 @@ func TestJournalRecover_RecoversOrReportsEveryStateOfAKey(t *testing.T) {
 	clitest.Succeed(t, "kv", "put", "k", "end", "--journaled", "backup", "--wait", "1m")
 	s.Must(l.Stop(), os.CopyFS(abandoned, os.DirFS(backup)), os.RemoveAll(l.Config.DataDir), os.CopyFS(l.Config.DataDir, os.DirFS(saved)))
 	start()
-	clitest.Succeed(t, "journal", "recover", abandoned, "--timeline", "1", "--dry-run", "--prefix", "k") // reveals the rollback
+	clitest.Succeed(t, "backup", "journal", "recover", abandoned, "--timeline", "1", "--dry-run", "--prefix", "k") // reveals the rollback
 	clitest.Succeed(t, "kv", "put", "other", "1", "--journaled", "backup", "--wait", "1m")
 	clitest.Succeed(t, "operator", "lock-pause", "end", "--yes")
 	for key, c := range cells {
@@ -54,7 +54,7 @@ func TestJournalRecover_RecoversOrReportsEveryStateOfAKey(t *testing.T) {
 		for key := range cells {
 			before[key] = s.State(key)
 		}
-		r := clitest.Run(t, "", "journal", "recover", abandoned, "--timeline", "1", "--yes", "--json", fmt.Sprint("--force=", force))
+		r := clitest.Run(t, "", "backup", "journal", "recover", abandoned, "--timeline", "1", "--yes", "--json", fmt.Sprint("--force=", force))
 		var keys []lost.Key
 		if err := json.Unmarshal([]byte(r.Out), &keys); err != nil || (r.Status == 0) != force {
 			t.Fatalf("%s: status %d, %v, %s", stage, r.Status, err, r.Err)
@@ -96,7 +96,7 @@ func TestJournalRecover_DoesNotCountExpiryAsAChange(t *testing.T) {
 	s.Must(err, os.WriteFile(file, fmt.Appendf(nil, lines, fork.Index), 0o600))
 	for _, run := range [][2]string{{"kept", "recovered 2 keys"}, {"beat", "recovered 0 keys"}} {
 		clitest.Eventually(t, "the key expires", func() bool { return s.State(run[0]) == clitest.AbsentKey })
-		if r := clitest.Succeed(t, "journal", "recover", file, "--yes"); !strings.Contains(r.Out, run[1]) {
+		if r := clitest.Succeed(t, "backup", "journal", "recover", file, "--yes"); !strings.Contains(r.Out, run[1]) {
 			t.Errorf("%+v", r)
 		}
 	}

@@ -39,29 +39,29 @@ func TestJournalRecover_ProtectsLostLocksAndNamesLostRequirements(t *testing.T) 
 	id = strings.TrimSpace(clitest.Succeed(t, "session", "create", "--ttl", "1h").Out)
 	wantPause := func(text string, want bool) {
 		t.Helper()
-		r := clitest.Run(t, `[{"KV":{"Verb":"lock","Key":"probe","Session":"`+id+`"}},{"KV":{"Verb":"check-index","Key":"absent","Index":1}}]`, "txn", "-")
+		r := clitest.Run(t, `[{"KV":{"Verb":"lock","Key":"long","Session":"`+id+`"}},{"KV":{"Verb":"check-index","Key":"absent","Index":1}}]`, "txn", "-")
 		if strings.Contains(r.Err+r.Out, text) != want {
 			t.Errorf("a pause %q should be %v: %+v", text, want, r)
 		}
 	}
-	clitest.Succeed(t, "journal", "recover", backup, "--timeline", "1", "--dry-run") // reveals the rollback
+	clitest.Succeed(t, "backup", "journal", "recover", backup, "--timeline", "1", "--dry-run") // reveals the rollback
 	clitest.Succeed(t, "kv", "put", "other", "1", "--journaled", "backup", "--wait", "1m")
-	wantPause("for another 5h", true) // the backup's writer has reported the lock
+	wantPause("until an operator ends", true) // the backup's writer has reported the loss
 	clitest.Succeed(t, "backup", "require", "a/", "--wait", "9s")
-	clitest.WantOnStderr(t, 0, "now has another requirement", "journal", "recover", backup, "--timeline", "1", "--dry-run")
-	clitest.Succeed(t, "backup", "require", "a/", "--remove")
+	clitest.WantOnStderr(t, 0, "now has another requirement", "backup", "journal", "recover", backup, "--timeline", "1", "--dry-run")
+	clitest.Succeed(t, "backup", "require", "a/", "--remove", "--allow", "weaken-backup")
 	clitest.Succeed(t, "operator", "lock-pause", "end", "--yes")
-	r := clitest.Succeed(t, "journal", "recover", backup, "--timeline", "1", "--dry-run")
+	r := clitest.Succeed(t, "backup", "journal", "recover", backup, "--timeline", "1", "--dry-run")
 	if !strings.Contains(r.Err, `"long"`) || strings.Contains(r.Err, "freed") || !strings.Contains(r.Err, `holdfast backup require "a/" --journaled backup --wait 10s`) {
 		t.Errorf("%+v", r)
 	}
-	wantPause("for another 5h", false)
-	clitest.Succeed(t, "journal", "recover", backup, "--timeline", "1", "--yes")
-	wantPause("for another 5h", true)
-	clitest.Succeed(t, "backup", "require", "a/", "--remove") // fails unless the requirement is back
+	wantPause("until an operator ends", false)
+	clitest.Succeed(t, "backup", "journal", "recover", backup, "--timeline", "1", "--yes")
+	wantPause("until an operator ends", true)
+	clitest.Succeed(t, "backup", "require", "a/", "--remove", "--allow", "weaken-backup") // fails unless the requirement is back
 	clitest.Succeed(t, "operator", "lock-pause", "end", "--yes")
-	clitest.Succeed(t, "journal", "recover", backup, "--timeline", "1", "--yes")
-	wantPause("for another 5h", false)
+	clitest.Succeed(t, "backup", "journal", "recover", backup, "--timeline", "1", "--yes")
+	wantPause("until an operator ends", false)
 	clitest.Succeed(t, "operator", "lock-pause", "indefinite", "--yes")
 	l.Request("POST", "/v1/operator/lock-pause", `{"Length":"1m","Extend":true}`)
 	wantPause("until an operator ends", true)

@@ -27,8 +27,8 @@ func TestJournalRecover_PrefersTheLaterSourceInEitherOrder(t *testing.T) {
 		t.Run(fmt.Sprint(status), func(t *testing.T) {
 			clitest.StartNodeWithKeys(t, clitest.NewNode(t), "k")
 			clitest.SucceedLines(t, "operator advance-revision --yes")
-			clitest.Succeed(t, "journal", "recover", order[0], "--yes")
-			clitest.WantOnStderr(t, status, "", "journal", "recover", order[1], "--yes")
+			clitest.Succeed(t, "backup", "journal", "recover", order[0], "--yes")
+			clitest.WantOnStderr(t, status, "", "backup", "journal", "recover", order[1], "--yes")
 			clitest.Succeed(t, "kv", "list").WantOutput(t, "a/new\nb/own\nk\n")
 		})
 	}

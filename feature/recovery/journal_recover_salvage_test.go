@@ -34,7 +34,7 @@ func TestJournalRecover_NeedsOnlyTheFilesWithLostWrites(t *testing.T) {
 	put("lost")
 	check(l.Stop(), os.CopyFS(abandoned, os.DirFS(backup)), os.RemoveAll(l.Config.DataDir), os.CopyFS(l.Config.DataDir, os.DirFS(saved)))
 	start()
-	clitest.Succeed(t, "journal", "recover", abandoned, "--timeline", "1", "--dry-run") // reveals the rollback
+	clitest.Succeed(t, "backup", "journal", "recover", abandoned, "--timeline", "1", "--dry-run") // reveals the rollback
 
 	for _, fault := range []string{"missing segment", "corrupt segment", "missing base", "corrupt base", "last segment"} {
 		dir := t.TempDir()
@@ -50,9 +50,9 @@ func TestJournalRecover_NeedsOnlyTheFilesWithLostWrites(t *testing.T) {
 		}
 		for _, repaired := range []bool{false, true} {
 			if repaired {
-				clitest.Succeed(t, "journal", "--repair", "--to", dir, "--yes")
+				clitest.Succeed(t, "backup", "journal", "--repair", "--to", dir, "--yes")
 			}
-			r := clitest.Run(t, "", "journal", "recover", dir, "--timeline", "1", "--dry-run")
+			r := clitest.Run(t, "", "backup", "journal", "recover", dir, "--timeline", "1", "--dry-run")
 			complete := strings.Contains(r.Out, "2 keys; 0 conflicts") && strings.Contains(r.Out, "ephemeral  ends with its session")
 			if want := how != "last"; (r.Status == 0) != want || (want && !complete) {
 				t.Errorf("%s, repaired %v: %+v", fault, repaired, r)

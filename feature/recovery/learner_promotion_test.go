@@ -59,7 +59,7 @@ func TestPromotion_LearnerThatIsAheadKeepsServingAndRejoins(t *testing.T) {
 				w.Throttle("shop", 50_000)
 				time.Sleep(25 * time.Second)
 				expectServing()
-				if got := east.Status().WithheldKeys; !strings.Contains(got, `"lock"`) {
+				if got := withheldKeys(east); !strings.Contains(got, `"lock"`) {
 					w.Errorf("the paused locks are %q", got)
 				}
 				if slow {
@@ -117,4 +117,13 @@ func TestPromoteSite_RejectsASeedThatWasStartedWithoutTLS(t *testing.T) {
 			w.Errorf("the plan does not name the missing flags: %v", err)
 		}
 	})
+}
+
+// withheldKeys names the locks that have a pause of their own. The status names them only once the pause of all locks
+// is over, so it cuts that pause short.
+func withheldKeys(leader *agenttest.Host) string {
+	_, err := leader.KV().SetLockPause(leader.World.Ctx, time.Millisecond)
+	leader.World.Must(err)
+	time.Sleep(time.Second) // in virtual time
+	return leader.Status().WithheldKeys
 }

@@ -53,7 +53,7 @@ func setLockPause(x *http.Exchange) error {
 		if body.Extend {
 			p.Extension = max(p.Extension, length)
 		} else {
-			p.Length, p.Until, p.Extension, p.Awaited = length, 0, 0, nil
+			p.Length, p.Until, p.Extension = length, 0, 0
 		}
 		for _, key := range withhold {
 			if body.Prefixes {
@@ -65,9 +65,8 @@ func setLockPause(x *http.Exchange) error {
 
 		if length == 0 && !body.Extend {
 			p.Keys, p.Unknown, p.Unreached = nil, false, 0
-			return nil
 		}
-		return http.CheckSupport(v, command.LevelFleets, "pauses of locks") // an older leader would ignore the pause
+		return nil
 	})
 }
 

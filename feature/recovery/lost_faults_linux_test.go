@@ -2,7 +2,6 @@ package recovery_test
 
 import (
 	"bytes"
-	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -34,10 +33,10 @@ func tearPages(h *agenttest.Host, text string) {
 	h.World.Must(os.WriteFile(path, file, 0o600))
 }
 
-// loseWrites is like rollBack, but can also promote another site. It returns the new leader.
+// loseWrites is like revertDisks, but can also promote another site. It returns the new leader.
 func loseWrites(w *agenttest.World, recovery string, voter *agenttest.Host, lose func()) *agenttest.Host {
 	if recovery == "rollback" {
-		rollBack(w, voter, lose)
+		revertDisks(w, voter, lose)
 		return voter
 	}
 	east := w.StartLearner("east")
@@ -142,8 +141,8 @@ func TestEdge_HandlesLostWritesDespiteAFault(t *testing.T) {
 					if home, own := leader.Reports()[e.Name].Problem, e.Status().Degraded; !strings.Contains(home, command.EdgeKeepsLostPrefixes) || !strings.Contains(own, "--prefix new/") {
 						w.Errorf("the edge reports %q, and is degraded because %q", home, own)
 					}
-					if s := leader.Status(); !strings.Contains(fmt.Sprint(s.WithheldKeys), "old/held") || s.LocksUnknown != (c.corrupt+c.torn != "") {
-						w.Errorf("paused locks: %v, unknown locks: %v", s.WithheldKeys, s.LocksUnknown)
+					if keys, s := withheldKeys(leader), leader.Status(); !strings.Contains(keys, "old/held") || s.LocksUnknown != (c.corrupt+c.torn != "") {
+						w.Errorf("paused locks: %v, unknown locks: %v", keys, s.LocksUnknown)
 					}
 					if now := leader.Put("old/after", "recovery"); now < last+command.MinJump/2 {
 						w.Errorf("revision %d has not jumped past %d", now, last)

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
-func TestRollback_RepeatedLockoutSparesTheReplacement(t *testing.T) {
+func TestDiskRevert_RepeatedLockoutSparesTheReplacement(t *testing.T) {
 	long.Skip(t)
 	for _, repeat := range []string{"node", "site", "automatic"} {
 		t.Run(repeat, func(t *testing.T) {
@@ -27,7 +27,7 @@ func TestRollback_RepeatedLockoutSparesTheReplacement(t *testing.T) {
 				if repeat == "site" {
 					request = command.LockoutRequest{Site: "lab"}
 				}
-				rollBack(w, n1, func() {
+				revertDisks(w, n1, func() {
 					_, _, err := n1.KV().LockOut(w.Ctx, request)
 					w.Must(err)
 					time.Sleep(time.Minute)
@@ -60,7 +60,7 @@ func TestRollback_RepeatedLockoutSparesTheReplacement(t *testing.T) {
 	}
 }
 
-func TestRollback_RepeatedLockoutSparesAnAbsentReplacement(t *testing.T) {
+func TestDiskRevert_RepeatedLockoutSparesAnAbsentReplacement(t *testing.T) {
 	long.Skip(t)
 	for repeat, trusted := range map[string]string{"automatic": "shop", "manual": ""} {
 		t.Run(repeat, func(t *testing.T) {
@@ -72,7 +72,7 @@ func TestRollback_RepeatedLockoutSparesAnAbsentReplacement(t *testing.T) {
 				stolen, stolenDir := n1.Reports()[till.Name].ID, till.Config.DataDir
 				agenttest.Stop(till)
 				request := command.LockoutRequest{Node: till.Name}
-				rollBack(w, n1, func() {
+				revertDisks(w, n1, func() {
 					_, _, err := n1.KV().LockOut(w.Ctx, request)
 					w.Must(err)
 					time.Sleep(time.Minute)
@@ -106,7 +106,7 @@ func TestRollback_RepeatedLockoutSparesAnAbsentReplacement(t *testing.T) {
 	}
 }
 
-func TestRollback_LockoutBeforeAnyReportDoesNotEraseTheReplacement(t *testing.T) {
+func TestDiskRevert_LockoutBeforeAnyReportDoesNotEraseTheReplacement(t *testing.T) {
 	long.Skip(t)
 	for _, repeat := range []string{"node", "site", "forced"} {
 		t.Run(repeat, func(t *testing.T) {
@@ -125,7 +125,7 @@ func TestRollback_LockoutBeforeAnyReportDoesNotEraseTheReplacement(t *testing.T)
 					w.Must(err)
 					time.Sleep(time.Minute)
 				}
-				rollBack(w, n1, func() {
+				revertDisks(w, n1, func() {
 					lockOut()
 					till.Config.DataDir, till.Config.TLS.JoinToken = w.TempDir(), w.JoinToken(command.RoleEdge, "shop")
 					w.Start(till)

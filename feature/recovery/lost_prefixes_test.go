@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
-func TestRollback_LeavesEdgesThePrefixesOfALostPolicy(t *testing.T) {
+func TestDiskRevert_LeavesEdgesThePrefixesOfALostPolicy(t *testing.T) {
 	long.Skip(t)
 	for name, c := range map[string]struct {
 		lost               []string
@@ -37,7 +37,7 @@ func TestRollback_LeavesEdgesThePrefixesOfALostPolicy(t *testing.T) {
 				changePolicy(n1, "tier=a", command.SitePolicyChange{Prefixes: &[]string{"old", "other"}})
 				leaked := n1.CreateToken("leaked")
 				edges := w.StartSite("shop", 2, n1)
-				rollBack(w, n1, func() { changePolicy(n1, "shop*", command.SitePolicyChange{Prefixes: &c.lost}) })
+				revertDisks(w, n1, func() { changePolicy(n1, "shop*", command.SitePolicyChange{Prefixes: &c.lost}) })
 				n1.Put("new", "after")
 				w.Heal()
 				time.Sleep(2 * time.Minute)

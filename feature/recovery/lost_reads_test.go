@@ -69,7 +69,7 @@ func readEveryWay(h *agenttest.Host, first, last uint64) map[string]string {
 		_, _, err := c.Changes(ctx, "a/", client.Span{From: first}, func(c client.Change) error { return add(c.Record) })
 		return err
 	})
-	read("follower, as in pull and render", func(ctx context.Context, add func(...any) error) error {
+	read("watcher, as in pull and render", func(ctx context.Context, add func(...any) error) error {
 		return c.Follow(ctx, "a/", func(l *client.Listing) error { return add(l.Records) })
 	})
 	read("cache", func(ctx context.Context, add func(...any) error) error {
@@ -115,7 +115,7 @@ func TestRecovery_LeavesEveryReadOfAnOldReplicaWorking(t *testing.T) {
 					time.Sleep(time.Minute)
 				}
 				if recovery == "rollback" {
-					rollBack(w, leader, lose)
+					revertDisks(w, leader, lose)
 				} else {
 					east := w.StartLearner("east")
 					time.Sleep(time.Minute)

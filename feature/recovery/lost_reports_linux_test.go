@@ -88,8 +88,8 @@ func TestWitness_ReportsLostWritesOrThatItCannot(t *testing.T) {
 					w.Heal()
 					time.Sleep(3 * time.Minute)
 
-					if s := leader.Status(); strings.Contains(fmt.Sprint(s.WithheldKeys), "held") != c.withheld || s.LocksUnknown != c.unsure {
-						w.Errorf("paused locks: %v, unknown locks: %v", s.WithheldKeys, s.LocksUnknown)
+					if keys, s := withheldKeys(leader), leader.Status(); strings.Contains(keys, "held") != c.withheld || s.LocksUnknown != c.unsure {
+						w.Errorf("paused locks: %v, unknown locks: %v", keys, s.LocksUnknown)
 					}
 					lost, _, err := leader.KV().LostSecurity(w.Ctx)
 					if !strings.Contains(fmt.Sprint(lost.Records), c.listed) {
@@ -154,7 +154,7 @@ func TestEdge_ReportsLostLocksOnce(t *testing.T) {
 					})
 					expect := func(when string, want bool) {
 						time.Sleep(3 * time.Minute)
-						if keys := fmt.Sprint(leader.Status().WithheldKeys); strings.Contains(keys, "old/held") != want {
+						if keys := withheldKeys(leader); strings.Contains(keys, "old/held") != want {
 							w.Fatalf("paused locks after %s: %s", when, keys)
 						}
 					}

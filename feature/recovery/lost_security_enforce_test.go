@@ -74,7 +74,7 @@ func TestRecovery_EnforcesLostChangesAsFarAsTheWitnessIsTrusted(t *testing.T) {
 					time.Sleep(time.Minute)
 					home = shop
 				} else {
-					rollBack(w, n1, lose)
+					revertDisks(w, n1, lose)
 				}
 				later := home.CreateToken("later")
 				w.Heal()
@@ -109,7 +109,7 @@ func TestRecovery_EnforcesLostChangesAsFarAsTheWitnessIsTrusted(t *testing.T) {
 	}
 }
 
-func TestRollback_WithholdsWithdrawnKeysFromNewSites(t *testing.T) {
+func TestDiskRevert_WithholdsWithdrawnKeysFromNewSites(t *testing.T) {
 	long.Skip(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		n1 := w.StartHomeForRecovery("")
@@ -117,7 +117,7 @@ func TestRollback_WithholdsWithdrawnKeysFromNewSites(t *testing.T) {
 		n1.Put("secret", "value")
 		n1.Limit("shop*", "key", "secret")
 		shop := w.StartEdge("shop", n1)
-		rollBack(w, n1, func() {
+		revertDisks(w, n1, func() {
 			changePolicy(n1, "shop*", command.SitePolicyChange{Prefixes: &[]string{"key"}, ReadOnly: new(true)})
 		})
 		w.Heal()
@@ -135,14 +135,14 @@ func TestRollback_WithholdsWithdrawnKeysFromNewSites(t *testing.T) {
 	})
 }
 
-func TestRollback_GuardsTheSitesOfALostPolicy(t *testing.T) {
+func TestDiskRevert_GuardsTheSitesOfALostPolicy(t *testing.T) {
 	long.Skip(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		n1 := w.StartHomeForRecovery("")
 		n1.Put("key", "value")
 		n1.Put("secret", "value")
 		w.StartEdge("shop", n1)
-		rollBack(w, n1, func() { n1.Limit("shop*", "key") })
+		revertDisks(w, n1, func() { n1.Limit("shop*", "key") })
 		w.Heal()
 		time.Sleep(2 * time.Minute)
 		for _, name := range []string{"shop", "shop*", "shop2"} {

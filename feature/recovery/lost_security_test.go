@@ -15,9 +15,9 @@ import (
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
-// rollBack lets the witnesses receive the writes of lose, and then restarts the only voter without them.
+// revertDisks lets the witnesses receive the writes of lose, and then restarts the only voter without them.
 // The site shop stays cut off.
-func rollBack(w *agenttest.World, voter *agenttest.Host, lose func()) {
+func revertDisks(w *agenttest.World, voter *agenttest.Host, lose func()) {
 	time.Sleep(time.Minute)
 	agenttest.Stop(voter)
 	backup := w.TempDir()
@@ -32,7 +32,7 @@ func rollBack(w *agenttest.World, voter *agenttest.Host, lose func()) {
 	time.Sleep(time.Minute)
 }
 
-func TestRollback_ListsLostSecurityChanges(t *testing.T) {
+func TestDiskRevert_ListsLostSecurityChanges(t *testing.T) {
 	long.Skip(t)
 	for _, witness := range []string{"edge", "learner"} {
 		t.Run(witness, func(t *testing.T) {
@@ -60,7 +60,7 @@ func TestRollback_ListsLostSecurityChanges(t *testing.T) {
 					return lost.Index
 				}
 				expect()
-				rollBack(w, n1, func() {
+				revertDisks(w, n1, func() {
 					revoke()
 					_, err := n1.KV().SetSitePolicy(w.Ctx, command.SitePolicy{Site: "shop", ReadOnly: true})
 					w.Must(err)
@@ -77,7 +77,7 @@ func TestRollback_ListsLostSecurityChanges(t *testing.T) {
 	}
 }
 
-func TestRollback_WidensASiteOnlyOnPurpose(t *testing.T) {
+func TestDiskRevert_WidensASiteOnlyOnPurpose(t *testing.T) {
 	long.Skip(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		w.Configure = func(cfg *agent.Config) { cfg.LogStore = raftlog.Bolt }
@@ -85,10 +85,11 @@ func TestRollback_WidensASiteOnlyOnPurpose(t *testing.T) {
 		for _, key := range []string{"key", "secret", "added"} {
 			n1.Put(key, "value")
 		}
+		w.StartEdge("other", n1) // it reveals the rollback
+		warnOfEffects(n1)
 		n1.Limit("shop", "key", "secret")
 		edge := w.StartEdge("shop", n1)
-		w.StartEdge("other", n1) // it reveals the rollback
-		rollBack(w, n1, func() { n1.Limit("shop", "key") })
+		revertDisks(w, n1, func() { n1.Limit("shop", "key") })
 		all := []string{"key", "secret", "added"}
 		n1.Limit("shop", all...)
 		w.Heal()
@@ -107,4 +108,10 @@ func TestRollback_WidensASiteOnlyOnPurpose(t *testing.T) {
 			w.Errorf("the prefixes that the site has: got %+v, %v", plan, err)
 		}
 	})
+}
+
+// warnOfEffects stops enforcing safeguards, so that only the effects that must always be accepted refuse a change.
+func warnOfEffects(h *agenttest.Host) {
+	_, err := h.KV().SetSafeguards(h.World.Ctx, command.Safeguards{})
+	h.World.Must(err)
 }

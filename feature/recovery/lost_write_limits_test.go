@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
-func TestRollback_KeepsWriteLimitsThatAChangeDoesNotName(t *testing.T) {
+func TestDiskRevert_KeepsWriteLimitsThatAChangeDoesNotName(t *testing.T) {
 	long.Skip(t)
 	type change = command.SitePolicyChange
 	keys, other := &[]string{"key", "other"}, &[]string{"other"}
@@ -19,11 +19,12 @@ func TestRollback_KeepsWriteLimitsThatAChangeDoesNotName(t *testing.T) {
 		t.Run(limit, func(t *testing.T) {
 			agenttest.Simulate(t, func(w *agenttest.World) {
 				n1 := w.StartHomeForRecovery("")
+				warnOfEffects(n1)
 				for _, name := range []string{"s*", "sh*", "tier=a"} {
 					n1.Limit(name, *keys...)
 				}
 				shop := w.StartEdge("shop", n1)
-				rollBack(w, n1, func() { changePolicy(n1, "sh*", lost) })
+				revertDisks(w, n1, func() { changePolicy(n1, "sh*", lost) })
 				w.Heal()
 				time.Sleep(2 * time.Minute)
 				send := func(method, path, body string, accepted, writable bool) {
@@ -62,7 +63,7 @@ func TestRollback_KeepsWriteLimitsThatAChangeDoesNotName(t *testing.T) {
 	}
 }
 
-func TestRollback_KeepsWriteLimitsUnderAPolicyThatPrecedesTheReport(t *testing.T) {
+func TestDiskRevert_KeepsWriteLimitsUnderAPolicyThatPrecedesTheReport(t *testing.T) {
 	long.Skip(t)
 	type change = command.SitePolicyChange
 	key, other := &[]string{"key"}, &[]string{"other"}
@@ -79,7 +80,7 @@ func TestRollback_KeepsWriteLimitsUnderAPolicyThatPrecedesTheReport(t *testing.T
 				n1 := w.StartHomeForRecovery("")
 				n1.Limit("sh*", "key", "other")
 				shop := w.StartEdge("shop", n1)
-				rollBack(w, n1, func() { changePolicy(n1, "sh*", c.lost) })
+				revertDisks(w, n1, func() { changePolicy(n1, "sh*", c.lost) })
 				if c.early != (change{}) {
 					changePolicy(n1, "shop", c.early)
 				}

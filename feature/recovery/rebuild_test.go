@@ -15,7 +15,7 @@ import (
 // replaceCluster starts the only voter again as a cluster with a new ID.
 func replaceCluster(w *agenttest.World, voter *agenttest.Host) {
 	agenttest.Stop(voter)
-	voter.Config.DataDir = w.TempDir()
+	voter.Config.DataDir, voter.Config.StartAnyway = w.TempDir(), true
 	w.Start(voter)
 }
 

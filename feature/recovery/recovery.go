@@ -1,4 +1,4 @@
-// Package recovery has the routes with which an operator continues after the loss of the home site or a rollback.
+// Package recovery has the routes with which an operator continues after the loss of the home site or a disk revert.
 // Package node carries out promotions and pauses of locks.
 package recovery
 

@@ -12,7 +12,6 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/agent"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/agenttest"
-	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
@@ -116,7 +115,7 @@ func TestPromotion_ResetsAnEdgeThatIsAheadOfTheNewHome(t *testing.T) {
 	})
 }
 
-func TestRollback_ResetsEdges(t *testing.T) {
+func TestDiskRevert_ResetsEdges(t *testing.T) {
 	for name, writes := range map[string]int{"the edges are ahead": 1, "at the same revision": 6, "one revision behind": 7, "far behind": 20} {
 		t.Run(name, func(t *testing.T) {
 			agenttest.Simulate(t, func(w *agenttest.World) {
@@ -180,9 +179,7 @@ func TestEdge_RefusesARebuiltCluster(t *testing.T) {
 		n1 := w.StartHome(1)
 		shop := w.StartSite("shop", 2)
 		shop[1].Put("key", "first cluster")
-		agenttest.Stop(n1)
-		n1.Config.DataDir = w.TempDir()
-		w.Start(n1)
+		replaceCluster(w, n1)
 		n1.Put("key", "second cluster")
 		time.Sleep(15 * time.Second)
 		for _, h := range shop {
@@ -196,45 +193,6 @@ func TestEdge_RefusesARebuiltCluster(t *testing.T) {
 		}
 		if reports := n1.Reports(); len(reports) > 0 {
 			w.Errorf("the new cluster has registered %v", reports)
-		}
-	})
-}
-
-// withOldMembers is a state whose members have the protocol version before edges.
-type withOldMembers struct{ node.State }
-
-func (s withOldMembers) Members() []command.Member {
-	members := slices.Clone(s.State.Members())
-	for i := range members {
-		if members[i].Site != agenttest.Home {
-			members[i].Level = command.LevelEdges - 1
-		}
-	}
-	return members
-}
-
-func TestEdge_WaitsUntilAllMembersSupportEdges(t *testing.T) {
-	agenttest.Simulate(t, func(w *agenttest.World) {
-		n1 := w.StartHome(1)
-		w.StartLearner("east")
-		n1.Put("key", "value")
-		agenttest.Stop(n1)
-		n1.Parts = func(p node.Parts) node.Parts {
-			p.State = withOldMembers{p.State}
-			return p
-		}
-		w.Start(n1)
-		e := w.AddEdges("shop", 1)[0]
-		agenttest.Launch(e)
-		w.Within(agenttest.SettleTime, "the edge reports the refusal", func() bool {
-			return strings.Contains(e.Status().Refused, "east1 runs version test, which does not support edges")
-		})
-		agenttest.Stop(n1)
-		n1.Parts = nil
-		w.Start(n1)
-		w.AwaitValue(agenttest.SettleTime, "key", "value", e)
-		if s := e.Status(); s.Refused != "" {
-			w.Errorf("the edge still reports %q", s.Refused)
 		}
 	})
 }

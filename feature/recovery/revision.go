@@ -30,7 +30,7 @@ func (a *api) advanceRevision(x *http.Exchange) error {
 	return x.ReplyValue(struct{ Revision uint64 }{res.Revision})
 }
 
-// recoveryFloor returns the revision that a jump must pass, in case the rollback has also lost an earlier jump.
+// recoveryFloor returns the revision that a jump must pass, in case the disk revert has also lost an earlier jump.
 func recoveryFloor(v command.View, now time.Time) uint64 {
 	history, ok := v.(interface {
 		Outages() command.Outages

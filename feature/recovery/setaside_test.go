@@ -42,11 +42,11 @@ func setAsideAt(h *agenttest.Host) (changes []string) {
 	return changes
 }
 
-func TestRollback_MakesAnEdgeSetItsNewerChangesAside(t *testing.T) {
+func TestDiskRevert_MakesAnEdgeSetItsNewerChangesAside(t *testing.T) {
 	long.Skip(t)
 	for name, c := range map[string]struct {
-		writes                int
-		rolledBack, compacted bool
+		writes              int
+		reverted, compacted bool
 		// overwritten is set if the cluster changes every key, so that none contradicts the edge's.
 		overwritten bool
 		// corrupt is set if the edge has a corrupt key, and withdrawn if the cluster no longer offers it the keys.
@@ -54,13 +54,13 @@ func TestRollback_MakesAnEdgeSetItsNewerChangesAside(t *testing.T) {
 		// relayed is set if the edge gets the new history from a sibling that has restarted without a link.
 		relayed bool
 	}{
-		"ahead":         {writes: 1, rolledBack: true},
-		"overtaken":     {writes: 20, rolledBack: true},
-		"compacted":     {writes: 40, rolledBack: true, compacted: true},
-		"overwritten":   {writes: 40, rolledBack: true, compacted: true, overwritten: true},
-		"relayed":       {writes: 40, rolledBack: true, compacted: true, overwritten: true, relayed: true},
-		"corrupt":       {writes: 20, rolledBack: true, corrupt: true},
-		"withdrawn":     {writes: 20, rolledBack: true, withdrawn: true},
+		"ahead":         {writes: 1, reverted: true},
+		"overtaken":     {writes: 20, reverted: true},
+		"compacted":     {writes: 40, reverted: true, compacted: true},
+		"overwritten":   {writes: 40, reverted: true, compacted: true, overwritten: true},
+		"relayed":       {writes: 40, reverted: true, compacted: true, overwritten: true, relayed: true},
+		"corrupt":       {writes: 20, reverted: true, corrupt: true},
+		"withdrawn":     {writes: 20, reverted: true, withdrawn: true},
 		"merely behind": {writes: 40, compacted: true, overwritten: true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -97,7 +97,7 @@ func TestRollback_MakesAnEdgeSetItsNewerChangesAside(t *testing.T) {
 				agenttest.Stop(n1)
 				time.Sleep(time.Minute)
 				var want []string
-				if c.rolledBack {
+				if c.reverted {
 					n1.Config.DataDir = backup
 					for _, change := range []string{"put added=lost", "delete deleted=", "put key=lost", "lock member="} {
 						want = append(want, fmt.Sprint(change, " after ", common))
@@ -141,7 +141,7 @@ func TestRollback_MakesAnEdgeSetItsNewerChangesAside(t *testing.T) {
 					w.Errorf("the edge has set aside %q, want %q", got, want)
 				}
 				w.Within(time.Minute, "the home site knows whether there is a file", func() bool {
-					return strings.Contains(n1.Reports()[e.Name].Problem, "set-aside-") == c.rolledBack
+					return strings.Contains(n1.Reports()[e.Name].Problem, "set-aside-") == c.reverted
 				})
 				n1.Request("DELETE", "/v1/edges/"+e.Name, "", "", "")
 				w.Within(time.Minute, "the removed edge exits", e.HasExited)
@@ -153,7 +153,7 @@ func TestRollback_MakesAnEdgeSetItsNewerChangesAside(t *testing.T) {
 	}
 }
 
-func TestRollback_KeepsWhatOnlyACorruptReplicaHas(t *testing.T) {
+func TestDiskRevert_KeepsWhatOnlyACorruptReplicaHas(t *testing.T) {
 	long.Skip(t)
 	intact := func(*agenttest.Host, string) {}
 	record := func(h *agenttest.Host, file string) { h.CorruptIn(file, "to be corrupted") }
@@ -165,29 +165,29 @@ func TestRollback_KeepsWhatOnlyACorruptReplicaHas(t *testing.T) {
 		h.World.Must(os.WriteFile(path, b, 0o600))
 	}
 	for name, c := range map[string]struct {
-		edge, noRollback, compacted bool
-		writes                      int
-		corrupt                     func(h *agenttest.Host, file string)
-		removed                     string // the name of a file that is lost
+		edge, noRevert, compacted bool
+		writes                    int
+		corrupt                   func(h *agenttest.Host, file string)
+		removed                   string // the name of a file that is lost
 		// saved is set if a file of changes is expected, and kept if the old replica is.
 		saved, kept bool
 	}{
-		"intact learner, ahead":         {corrupt: intact, saved: true},
-		"intact learner, overtaken":     {corrupt: intact, writes: 20, saved: true},
-		"intact learner, compacted":     {corrupt: intact, writes: 40, compacted: true, saved: true},
-		"learner's record, ahead":       {corrupt: record, saved: true, kept: true},
-		"learner's record, overtaken":   {corrupt: record, writes: 20, saved: true, kept: true},
-		"learner's record, no rollback": {corrupt: record, noRollback: true},
-		"learner's log":                 {corrupt: intact, removed: raftlog.BoltFile, writes: 20, saved: true},
-		"learner's log, no rollback":    {corrupt: intact, removed: raftlog.BoltFile, noRollback: true},
-		"learner's log and record":      {corrupt: record, removed: raftlog.BoltFile, saved: true, kept: true},
-		"learner's log and headers":     {corrupt: headers, removed: raftlog.BoltFile, saved: true},
-		"learner's sums and headers":    {corrupt: headers, removed: "state.db.sums", kept: true},
-		"edge's record":                 {edge: true, corrupt: record, saved: true, kept: true},
-		"edge's record, no rollback":    {edge: true, corrupt: record, noRollback: true, writes: 3},
-		"edge's record, compacted":      {edge: true, corrupt: record, compacted: true, writes: 60, saved: true, kept: true},
-		"edge's record, long outage":    {edge: true, corrupt: record, compacted: true, writes: 60, noRollback: true},
-		"edge's headers":                {edge: true, corrupt: headers, removed: "replica.spare", kept: true},
+		"intact learner, ahead":       {corrupt: intact, saved: true},
+		"intact learner, overtaken":   {corrupt: intact, writes: 20, saved: true},
+		"intact learner, compacted":   {corrupt: intact, writes: 40, compacted: true, saved: true},
+		"learner's record, ahead":     {corrupt: record, saved: true, kept: true},
+		"learner's record, overtaken": {corrupt: record, writes: 20, saved: true, kept: true},
+		"learner's record, no revert": {corrupt: record, noRevert: true},
+		"learner's log":               {corrupt: intact, removed: raftlog.BoltFile, writes: 20, saved: true},
+		"learner's log, no revert":    {corrupt: intact, removed: raftlog.BoltFile, noRevert: true},
+		"learner's log and record":    {corrupt: record, removed: raftlog.BoltFile, saved: true, kept: true},
+		"learner's log and headers":   {corrupt: headers, removed: raftlog.BoltFile, saved: true},
+		"learner's sums and headers":  {corrupt: headers, removed: "state.db.sums", kept: true},
+		"edge's record":               {edge: true, corrupt: record, saved: true, kept: true},
+		"edge's record, no revert":    {edge: true, corrupt: record, noRevert: true, writes: 3},
+		"edge's record, compacted":    {edge: true, corrupt: record, compacted: true, writes: 60, saved: true, kept: true},
+		"edge's record, long outage":  {edge: true, corrupt: record, compacted: true, writes: 60, noRevert: true},
+		"edge's headers":              {edge: true, corrupt: headers, removed: "replica.spare", kept: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			agenttest.Simulate(t, func(w *agenttest.World) {
@@ -217,7 +217,7 @@ func TestRollback_KeepsWhatOnlyACorruptReplicaHas(t *testing.T) {
 				w.AwaitValue(agenttest.SettleTime, "key", "the only copy", h)
 				agenttest.Stop(h, n1)
 				time.Sleep(time.Minute)
-				if !c.noRollback {
+				if !c.noRevert {
 					n1.Config.DataDir = backup
 				}
 				w.Start(n1)
@@ -253,7 +253,7 @@ func TestRollback_KeepsWhatOnlyACorruptReplicaHas(t *testing.T) {
 					}
 				}
 				_, members := n1.Request("GET", "/v1/sites", "", "", "")
-				if strings.Contains(members+n1.Reports()[h.Name].Problem, "set-aside-") == c.noRollback {
+				if strings.Contains(members+n1.Reports()[h.Name].Problem, "set-aside-") == c.noRevert {
 					w.Error("the home site does not know whether there is a file")
 				}
 				if c.edge {
@@ -290,7 +290,7 @@ func collectFrom(h *agenttest.Host, e *agenttest.Host) {
 	w.Within(time.Minute, "the edge has no files left", func() bool { return h.Reports()[e.Name].Problem == "" })
 }
 
-func TestRollback_DegradesAnEdgeUntilItHasSynchronized(t *testing.T) {
+func TestDiskRevert_DegradesAnEdgeUntilItHasSynchronized(t *testing.T) {
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		n1 := w.Add("n1", agenttest.Home, command.RoleVoter)
 		n1.Config.LogStore, n1.Config.BootstrapExpect = raftlog.Bolt, 1
@@ -320,7 +320,7 @@ func TestRollback_DegradesAnEdgeUntilItHasSynchronized(t *testing.T) {
 	})
 }
 
-func TestRollback_MarksAnEdgesFileIfALostDeleteWasCompacted(t *testing.T) {
+func TestDiskRevert_MarksAnEdgesFileIfALostDeleteWasCompacted(t *testing.T) {
 	for deleted, want := range map[string]bool{"held/old": true, "other": false} {
 		agenttest.Simulate(t, func(w *agenttest.World) {
 			w.KeepHistory(10)

@@ -91,6 +91,9 @@ func TestSuccessor_IsFollowedByEdgesOnEitherSideOfTheFork(t *testing.T) {
 					}
 					return edges
 				}
+				for _, site := range []string{"behind", "at", "beyond", "off", "late"} {
+					changePolicy(n1, site, command.SitePolicyChange{Unrestricted: new(true)})
+				}
 				n1.Limit("other", "app/steady", "app/price")
 				n1.Fill("app/bulk/", bulkKeys, bulkSize)
 				n1.Put("app/steady", "same")
@@ -196,7 +199,7 @@ func TestSuccessor_KeepsALockedOutEdgeOut(t *testing.T) {
 func TestSuccessor_WithAWrongClockCausesOnlyLostWritesToBeSetAside(t *testing.T) {
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		n1 := w.Add("n1", agenttest.Home, command.RoleVoter)
-		n1.Config.BootstrapExpect, n1.Skew = 1, time.Hour
+		n1.Config.BootstrapExpect, n1.Config.StartAnyway, n1.Skew = 1, true, time.Hour
 		w.Start(n1)
 		e := w.StartEdge("shop", n1)
 		n1.Put("price", "old")

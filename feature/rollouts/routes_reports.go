@@ -97,7 +97,7 @@ func normalizeReport(r *command.Report) (ttl time.Duration, err error) {
 // checkReportedIndex returns an error unless the cluster supports reports and has issued index. It needs
 // the leader only if this node has not reached the index, which the program may have read at another.
 func checkReportedIndex(x *http.Exchange, index uint64) (command.ReadInfo, error) {
-	check := func(v command.View) error { return cmp.Or(checkReportSupport(v), v.Given(index)) }
+	check := func(v command.View) error { return v.Given(index) }
 	info, err := x.Store.Read(x.Context(), command.ReadOptions{Mode: command.ReadStale}, check)
 	if err == nil && index > info.Revision {
 		info, err = x.Store.Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, check)
@@ -109,10 +109,6 @@ func checkReportedIndex(x *http.Exchange, index uint64) (command.ReadInfo, error
 	return info, err
 }
 
-func checkReportSupport(v command.View) error {
-	return http.CheckSupport(v, command.LevelFleets, "reports")
-}
-
 // getReports serves GET /v1/report/PREFIX.
 func (a api) getReports(x *http.Exchange) error {
 	prefix := x.PathArg()
@@ -121,9 +117,6 @@ func (a api) getReports(x *http.Exchange) error {
 	}
 	if who := x.Identity(); who != nil && !who.MayUnder(acl.Read, x.Root()+prefix) {
 		return x.NeedTree(acl.Read, acl.Key, x.Root()+prefix)
-	}
-	if _, err := x.Store.Read(x.Context(), command.ReadOptions{Mode: command.ReadStale}, checkReportSupport); err != nil {
-		return err
 	}
 	readable := func(full string) bool {
 		rest, inside := strings.CutPrefix(full, x.Root())

@@ -71,17 +71,6 @@ func (ro *service) summaries() []rollout.Summary {
 
 // ServeRollouts carries out the request of one of this node's clients on the leader. See rollout.Engine.Serve.
 func (ro *service) ServeRollouts(ctx context.Context, q rollout.Request) ([]command.Rollout, error) {
-	describesRollout := q.Action == rollout.Plan || q.Action == rollout.Start
-	usesTolerance := describesRollout && (q.Spec.MaxFailures != "" || len(q.Spec.Exclude) > 0)
-	if level := ro.node.State().Level(); level != 0 && level < command.LevelFleets {
-		return nil, command.ErrCommandLevel.With("rollouts require protocol version %d, but a member supports only version %d", command.LevelFleets, level)
-	} else if level < command.LevelRolloutTolerance && usesTolerance {
-		return nil, command.ErrCommandLevel.With("--max-failures and --exclude (MaxFailures and Exclude in the API) require protocol version %d on all members",
-			command.LevelRolloutTolerance)
-	} else if q.Limited && level < command.LevelRolloutTolerance { // an older leader would ignore the limit
-		return nil, command.ErrForbidden.With("until all members support protocol version %d, rollouts need operator rights and access to all possible targets",
-			command.LevelRolloutTolerance)
-	}
 	method := peerproto.MethodReadRollouts
 	if q.Changes() {
 		method = peerproto.MethodChangeRollout
@@ -170,11 +159,8 @@ func (t rolloutTerm) Survey(ctx context.Context) (rollout.Survey, error) {
 	if err != nil {
 		return rollout.Survey{}, err
 	}
-	online, older := map[string]bool{}, map[string]bool{}
+	online := map[string]bool{}
 	for _, e := range edges.Edges {
-		if e.Older {
-			older[e.Site] = true
-		}
 		if e.State == command.EdgeLevel || e.State == command.EdgeCatchingUp {
 			online[e.Site] = true
 		}
@@ -185,7 +171,7 @@ func (t rolloutTerm) Survey(ctx context.Context) (rollout.Survey, error) {
 			online[m.Site] = true
 		}
 	}
-	return rollout.Survey{Online: online, Older: older}, err
+	return rollout.Survey{Online: online}, err
 }
 
 // isUrgent reports whether the nodes of a site must repeat their reports every few seconds.

@@ -12,7 +12,7 @@ import (
 )
 
 // A page of a check ends once it has reached one of these limits.
-const checkPageKeys, checkPageBytes, checkPageTime = 1000, 1 << 20, 2 * time.Second
+const checkPageKeys, checkPageBytes, checkPageTime = 10_000, 1 << 20, 2 * time.Second
 
 // postSchemaCheck serves POST /v1/schema-check/PREFIX. It validates one page of stored keys, against the rules in
 // the body or, if it has none, against the stored schemas.

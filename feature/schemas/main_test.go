@@ -5,6 +5,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/testutil/openapitest"
 )
 
-func TestMain(m *testing.M) { clitest.Main(m, cli.Execute) }
+func TestMain(m *testing.M) { clitest.Main(openapitest.Checked(m), cli.Execute) }

@@ -49,12 +49,8 @@ func AddRoutes(s *http.Server, upstream Upstream) *valueschema.Cache {
 }
 
 // readSchemas returns all schemas, whatever the client may see. It finds none on an edge.
-func (a *api) readSchemas(x *http.Exchange, mode command.ReadMode) (schemas *valueschema.Set, err error) {
-	_, err = a.server.Unguarded().Read(x.Context(), command.ReadOptions{Mode: mode}, func(v command.View) (err error) {
-		schemas, err = a.compiled.Read(v)
-		return err
-	})
-	return schemas, err
+func (a *api) readSchemas(x *http.Exchange, mode command.ReadMode) (*valueschema.Set, error) {
+	return command.ReadWith(x.Context(), a.server.Unguarded(), mode, func(v command.View) (*valueschema.Set, error) { return a.compiled.Read(v) })
 }
 
 // getSchemas serves GET /v1/schemas. A schema is visible to the same clients as a quota on its prefix.
@@ -141,13 +137,7 @@ func (a *api) putSchema(x *http.Exchange) error {
 	if schema.JSONSchema != nil { // compile the form that is stored, which escapes can make larger
 		schema.JSONSchema = bytesutil.MustJSON(schema.JSONSchema)
 	}
-	compiled, err := a.compileSchema(schema)
-	if err == nil && compiled.Level() > command.LevelFleets {
-		_, err = a.server.Unguarded().Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
-			return http.CheckSupport(v, compiled.Level(), "large schemas, ECMAScript patterns, or the formats document and regex")
-		})
-	}
-	if err != nil {
+	if _, err := a.compileSchema(schema); err != nil {
 		return err
 	}
 	return a.changeSchema(x, schema, command.SettingChange{Value: bytesutil.MustJSON(schema.SchemaRules)})

@@ -88,7 +88,7 @@ func TestSchemas_StopAPipeOrACopyAtAnEdgeBeforeItsFirstWrite(t *testing.T) {
 	leader.Request("PUT", "/v1/bulk/from/", records.String())
 	edge := join(t, leader, "edge")
 	edge.Request("GET", "/v1/kv/from/z?consistent", "")
-	for _, line := range []string{"kv cp --recurse from/ c/", "kv mv --recurse from/ c/", "kv import --prefix c/ --batch 16KiB --allow-foreign"} {
+	for _, line := range []string{"kv cp --recurse from/ c/", "kv mv --recurse from/ c/", "kv import --prefix c/ --batch 16KiB --allow mismatch"} {
 		clitest.Run(t, records.String(), strings.Fields(line+" --http-addr "+edge.Config.HTTP)...).WantError(t, `"c/z": the value is not`)
 		clitest.WantLine(t, "schema check c/", 1, "no stored key")
 	}

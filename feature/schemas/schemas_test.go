@@ -10,7 +10,7 @@ import (
 )
 
 func TestSchemas_RespectTokens(t *testing.T) {
-	clitest.StartStrictWithACLs(t)
+	clitest.StartInDirWithACLs(t)
 	clitest.SucceedLines(t, "kv put s/a/k x", "kv put s/b/k x", "schema set s/{site}/ --format int")
 	team := " --token " + clitest.TokenFrom(t, "acl", "token", "create", "--write-prefix=s/a/").SecretID
 	rooted := " --token " + clitest.TokenFrom(t, "acl", "token", "create", "--write-prefix=s/a/", "--root=s/a/").SecretID
@@ -22,7 +22,7 @@ func TestSchemas_RespectTokens(t *testing.T) {
 }
 
 func TestSchemas_StopALargeChangeBeforeItsFirstWrite(t *testing.T) {
-	clitest.StartStrictWithACLs(t)
+	clitest.StartInDirWithACLs(t)
 	var records strings.Builder
 	for i := range command.CopyStepKeys + 1 {
 		fmt.Fprintf(&records, `{"key":"%d","value":"MQ=="}`+"\n", i)
@@ -45,7 +45,7 @@ func TestSchemas_StopALargeChangeBeforeItsFirstWrite(t *testing.T) {
 }
 
 func TestSchemas_LeaveAWayToRecover(t *testing.T) {
-	clitest.StartStrictWithACLs(t)
+	clitest.StartInDirWithACLs(t)
 	clitest.SucceedLines(t, "kv put c/k x", "schema set c/ --format int", "snapshot save s.snap", "kv put c/k 1")
 	clitest.WantLine(t, "undo c/ --from s.snap --yes", 1, "schema unset")
 	clitest.SucceedLines(t, "schema unset c/", "undo c/ --from s.snap --yes", "snapshot restore s.snap --yes")
@@ -54,9 +54,9 @@ func TestSchemas_LeaveAWayToRecover(t *testing.T) {
 }
 
 func TestSchemas_SkipOnlyInvalidKeysOfARecoveryOrSend(t *testing.T) {
-	for _, line := range []string{"undo c/ --from s.snap", "restore --prefix c/ --from s.snap", "journal recover aside", "send from/ --to here/c/", "send from/ --to here/c/ --mode move"} {
+	for _, line := range []string{"undo c/ --from s.snap", "restore --prefix c/ --from s.snap", "backup journal recover aside", "copy send from/ --to here/c/", "copy send from/ --to here/c/ --mode move"} {
 		t.Run(line, func(t *testing.T) {
-			clitest.StartStrictWithACLs(t)
+			clitest.StartInDirWithACLs(t)
 			clitest.SucceedLines(t, "kv put c/a x", "kv put c/b 1", "snapshot save s.snap", "kv mv --recurse c/ from/", "schema set c/ --format json")
 			clitest.EditFile(t, "aside", `{"revision":90,"op":"put","key":"c/a","value":"eA=="}`+"\n"+`{"revision":91,"op":"put","key":"c/b","value":"MQ=="}`)
 			clitest.WantLine(t, line+" --dry-run", 0, "line 1, column 1")
@@ -67,15 +67,15 @@ func TestSchemas_SkipOnlyInvalidKeysOfARecoveryOrSend(t *testing.T) {
 }
 
 func TestSchemas_WarnOfMirrors(t *testing.T) {
-	clitest.StartStrictWithACLs(t)
+	clitest.StartInDirWithACLs(t)
 	clitest.SucceedLines(t, "kv put from/k x", "schema set c/ --format int")
-	clitest.WantLine(t, "mirror from/ --to here/c/ --dry-run", 0, "would be created")
-	clitest.WantLine(t, "mirror from/ --to here/c/", 0, "not validated")
+	clitest.WantLine(t, "copy mirror from/ --to here/c/ --dry-run", 0, "would be created")
+	clitest.WantLine(t, "copy mirror from/ --to here/c/", 0, "not validated")
 	clitest.WantLine(t, "schema set c/ --format json", 0, "not validated")
 }
 
 func TestLoad_ValidatesTheResultingDocument(t *testing.T) {
-	clitest.StartStrictWithACLs(t)
+	clitest.StartInDirWithACLs(t)
 	clitest.EditFile(t, "s", `{"description":"`+strings.Repeat("x", 500<<10)+`","type":"object","required":["port"],
 		"properties":{"port":{"type":"integer"},"db":{"properties":{"port":{"maximum":9}}}}}`)
 	clitest.EditFile(t, "good.yaml", "port: 80")
@@ -95,4 +95,18 @@ func TestLoad_ValidatesTheResultingDocument(t *testing.T) {
 	clitest.WantLine(t, "kv load good.yaml s/a/db/", 1, "/db/port")
 	clitest.WantLine(t, "kv load good.yaml s/a/db/"+token("--write-prefix=s/a/db/"), 0, "not validated")
 	clitest.WantLine(t, "schema check s/", 1, "/db/port")
+}
+
+func TestSchemaCheck_PutsThousandsOfSmallKeysOnAPage(t *testing.T) {
+	n := clitest.NewNode(t)
+	clitest.StartNodeWithKeys(t, n)
+	var records strings.Builder
+	for i := range 10_001 {
+		fmt.Fprintf(&records, `{"key":"%05d","value":"MQ=="}`+"\n", i)
+	}
+	n.Request("PUT", "/v1/bulk/c/", records.String())
+	if page := n.Request("POST", "/v1/schema-check/c/", `{"Format":"int"}`); !strings.Contains(page, `"c/09999"`) {
+		t.Errorf("the first page is %s, want it to end at c/09999", page)
+	}
+	clitest.WantLine(t, "schema set c/ --format int", 0, "001 keys checked")
 }

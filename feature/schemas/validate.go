@@ -92,7 +92,7 @@ func (a *api) Copy(x *http.Exchange, req *command.CopyRequest, after string) err
 		hasSchemas, err = a.Values(x, req.To, values)
 	}
 	if errors.Is(err, command.ErrNotOnEdge) {
-		return nil // the member is too old to have schemas, or rejects the write itself
+		return nil // the member rejects the write itself
 	}
 	return err
 }

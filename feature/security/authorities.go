@@ -7,9 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/health"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
-	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // authoritiesPeriod is how often the leader compares its CAs with the cluster's record.
@@ -51,27 +49,47 @@ func (s *Service) isInUse(ca string) bool {
 		return false
 	}
 	sites, _, _ := s.node.LocalSites() // without them, no member is known to use it
-	members, _ := Trust{Facts: health.Facts{Sites: sites}}.peers()
-	return slices.ContainsFunc(members, func(p peer) bool { return p.connected && p.Lifetime != "" && slices.Index(p.Authorities, ca) == 0 })
+	members, _ := Trust{Sites: sites}.peers()
+	return slices.ContainsFunc(members, func(p peer) bool { return p.connected && p.hasSecret() && slices.Index(p.Authorities, ca) == 0 })
 }
 
-// storeAuthorities writes the record, unless the setting has changed since it was read.
-func (s *Service) storeAuthorities(ctx context.Context, a authorities) error {
-	put := &command.SettingPut{Name: command.SettingAuthorities, Value: bytesutil.MustJSON(a.Authorities), CAS: true, Index: a.stored}
-	result, err := s.node.Propose(ctx, put)
-	return cmp.Or(err, result.Err)
+// rotationEnd says when all nodes were seen to trust none of the removed CAs of a record.
+type rotationEnd struct {
+	of authorities
+	at time.Time
 }
 
-// recordAuthoritiesLoop keeps the leader's CAs in the record until the server stops.
+// reportRotationEnd has the end recorded, so that a site which is cut off later is not in doubt again. A report
+// may be dropped, because the health check repeats it until the record has the end.
+func (s *Service) reportRotationEnd(end rotationEnd) {
+	select {
+	case s.rotationEnds <- end:
+	default:
+	}
+}
+
+// recordAuthoritiesLoop is the only writer of the record. It keeps the leader's CAs and the end of a rotation
+// there, until the server stops.
 func (s *Service) recordAuthoritiesLoop(serving context.Context) {
-	retry.Every(serving, authoritiesPeriod, func() {
-		if err := s.recordAuthorities(serving); err != nil {
+	tick := time.NewTicker(authoritiesPeriod)
+	defer tick.Stop()
+	for {
+		var end *rotationEnd
+		select {
+		case <-serving.Done():
+			return
+		case <-tick.C:
+		case reported := <-s.rotationEnds:
+			end = &reported
+		}
+		if err := s.recordAuthorities(serving, end); err != nil {
 			s.log.Debug("cannot record the cluster's CAs yet", "error", err)
 		}
-	})
+	}
 }
 
-func (s *Service) recordAuthorities(ctx context.Context) error {
+// recordAuthorities updates the record. It ignores an end that is nil, or was seen for another state of the record.
+func (s *Service) recordAuthorities(ctx context.Context, end *rotationEnd) error {
 	if s.node.Leading() == 0 {
 		return nil
 	}
@@ -81,8 +99,13 @@ func (s *Service) recordAuthorities(ctx context.Context) error {
 	}
 	a, err := s.readAuthorities(v)
 	v.Close()
+	if end != nil && end.of.stored == a.stored && slices.Equal(end.of.Trusted, a.Trusted) {
+		a.Finished, a.changed = end.at, true
+	}
 	if err != nil || !a.changed {
 		return err
 	}
-	return s.storeAuthorities(ctx, a)
+	put := &command.SettingPut{Name: command.SettingAuthorities, Value: bytesutil.MustJSON(a.Authorities), CAS: true, Index: a.stored}
+	result, err := s.node.Propose(ctx, put)
+	return cmp.Or(err, result.Err)
 }

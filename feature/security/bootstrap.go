@@ -54,11 +54,10 @@ func (s *Service) initialize(caller context.Context) error {
 
 	self := s.api.Status().Name
 	for {
-		var change *command.SettingsChange
-		if _, err := s.api.Unguarded().Read(ctx, command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) (err error) {
-			change, err = s.initialChange(v, self)
-			return err
-		}); err != nil {
+		change, err := command.ReadWith(ctx, s.api.Unguarded(), command.ReadConsistent, func(v command.View) (*command.SettingsChange, error) {
+			return s.initialChange(v, self)
+		})
+		if err != nil {
 			return err
 		}
 		if change == nil {

@@ -10,17 +10,16 @@ import (
 )
 
 // requireProofs makes the cluster require the token's secret with every forwarded request, instead
-// of trusting the forwarding node. It does nothing unless this node is the leader and every member
-// supports the requirement.
+// of trusting the forwarding node. It does nothing unless this node is the leader.
 func (s *Service) requireProofs(ctx context.Context) {
-	if s.cfg.Level() < command.LevelSites || s.api.Status().State != "Leader" {
+	if s.api.Status().State != "Leader" {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, tokensPeriod)
 	defer cancel()
 	put := &command.SettingPut{Name: command.SettingProofsRequired, Value: []byte("true"), CAS: true}
 	if res, err := s.api.Unguarded().Propose(ctx, put); err == nil && res.OK {
-		s.cfg.Log.Info("the leader now verifies the ACL token of every forwarded request, so older versions can no longer join")
+		s.cfg.Log.Info("the leader now verifies the ACL token of every forwarded request")
 	}
 }
 

@@ -12,6 +12,11 @@ import (
 // for effects nor for force, the hazards are refused with the strict parameter, and otherwise logged, because
 // Consul's clients cannot confirm them.
 func (s *Service) changeGrants(x *http.Exchange, change func(v command.View) (*command.SettingsChange, error)) (uint64, error) {
+	return s.changeLogins(x, new([]string), change)
+}
+
+// changeLogins is like changeGrants. The function change may set *hazards to further ways in which it grants too much.
+func (s *Service) changeLogins(x *http.Exchange, hazards *[]string, change func(v command.View) (*command.SettingsChange, error)) (uint64, error) {
 	force, forceErr := x.Query.Boolean(http.ParamForce)
 	strict, strictErr := x.Query.Boolean(http.ParamStrict)
 	if err := cmp.Or(forceErr, strictErr); err != nil {
@@ -21,7 +26,12 @@ func (s *Service) changeGrants(x *http.Exchange, change func(v command.View) (*c
 	at, err := x.ChangeSettings(x.Store, maxACLAttempts, func(v command.View) (*command.SettingsChange, error) {
 		c, err := change(v)
 		if err == nil && c != nil {
-			err = x.ReviewIn(v, func(p *command.Plan) error { return s.api.Tokens().Effects(v, c, p) }, http.KindsIf(force, command.EffectExpose)...)
+			err = x.ReviewIn(v, func(p *command.Plan) error {
+				for _, hazard := range *hazards {
+					p.Add(command.Effect{Kind: command.EffectExpose, Summary: hazard})
+				}
+				return s.api.Tokens().Effects(v, c, p)
+			}, http.KindsIf(force, command.EffectExpose)...)
 		}
 		if err != nil || force || x.AsksForEffects() {
 			return c, err

@@ -34,9 +34,8 @@ func (s *Service) checks() []health.Check {
 	}
 }
 
-// checkTrust returns the conditions of Trust. Unlike other checks it writes, once for each rotation: it records the end, so that
-// a site which is cut off later is not in doubt again.
-func (s *Service) checkTrust(ctx context.Context, f health.Facts) ([]command.Condition, error) {
+// checkTrust returns the conditions of Trust. It has the reports of all nodes, so it also notices the end of a rotation.
+func (s *Service) checkTrust(_ context.Context, f health.Facts) ([]command.Condition, error) {
 	v, err := s.cfg.View()
 	if err != nil {
 		return nil, err
@@ -55,8 +54,8 @@ func (s *Service) checkTrust(ctx context.Context, f health.Facts) ([]command.Con
 
 	err = cmp.Or(lockoutsErr, expiredErr, casErr, tokensErr, edgesErr)
 	if err == nil && cas.Finished.IsZero() && t.isRotationFinished() {
-		cas.Finished, t.CAs.Finished = t.Now, t.Now
-		_ = s.storeAuthorities(ctx, cas) // the next check tries again
+		t.CAs.Finished = t.Now
+		s.reportRotationEnd(rotationEnd{of: cas, at: t.Now})
 	}
 	return t.Conditions(), err
 }

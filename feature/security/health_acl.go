@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/condition"
 )
 
-// tokenScanPeriod is the longest time for which a scan of all tokens is reused.
+// tokenScanPeriod is the longest time for which a scan of all tokens and policies is reused.
 const tokenScanPeriod = 10 * time.Minute
 
 // ACLs examines policies, tokens and logins. Its zero value is ready, and it is safe for concurrent use.
@@ -25,8 +25,10 @@ type ACLs struct {
 	// suspects holds the hashes of the tokens that had a condition at the last scan. Others rarely
 	// get one while basis stays the same, so only these are read again.
 	suspects []string
-	basis    scanBasis
-	scanned  time.Time
+	// literal holds the policies that matched {site} literally at that scan. Only an earlier version stores such a policy.
+	literal []*acl.Policy
+	basis   scanBasis
+	scanned time.Time
 }
 
 // scanBasis holds the facts whose change may give any token a condition.
@@ -37,20 +39,21 @@ type scanBasis struct {
 
 // Conditions returns the conditions of a cluster that enforces ACLs.
 func (a *ACLs) Conditions(v command.View, edges []command.Edge, now time.Time) ([]command.Condition, error) {
-	policies, policiesErr := acl.Policies(v)
+	a.mu.Lock()
+	defer a.mu.Unlock()
 	rules, rulesErr := acl.BindingRules(v, "")
 	var l condition.List
 	if acl.AnonymousManages(v) {
 		l.Add(condition.AnonymousManagement, condition.Cluster, "")
 	}
 	var literal, selectors, missing []string
-	for _, p := range policies {
-		if p.MatchesSiteLiterally() {
+	older := slices.DeleteFunc(slices.Clone(edges), func(e command.Edge) bool { return !e.Older })
+	perSite, tokensErr := a.addTokens(&l, v, older, now)
+	for _, p := range a.literal {
+		if p, err := acl.PolicyByID(v, p.ID); err == nil && p.MatchesSiteLiterally() {
 			literal = append(literal, p.Name)
 		}
 	}
-	older := slices.DeleteFunc(slices.Clone(edges), func(e command.Edge) bool { return !e.Older })
-	perSite, tokensErr := a.addTokens(&l, v, older, now)
 	for _, b := range rules {
 		if siterules.MentionsSite(b.Selector) {
 			selectors = append(selectors, b.ID)
@@ -74,7 +77,7 @@ func (a *ACLs) Conditions(v command.View, edges []command.Edge, now time.Time) (
 	l.AddFor(missing, condition.BindingMissing, condition.Named("binding rules"), "%s")
 	l.AddFor(rejecting, condition.PlaceholderUnsupported, condition.Named("edges"), "%s")
 	l.AddFor(slices.Sorted(maps.Keys(acl.UnscopedLogins(v))), condition.AuthMethodUnscoped, condition.Named("auth methods"), "%s")
-	return l, cmp.Or(policiesErr, rulesErr, tokensErr)
+	return l, cmp.Or(rulesErr, tokensErr)
 }
 
 func bindsNothing(v command.View, b *acl.BindingRule) bool {
@@ -98,8 +101,6 @@ func (a *ACLs) addTokens(l *condition.List, v command.View, older []command.Edge
 	for _, m := range methods {
 		basis.methods, scoped[m.Name] = max(basis.methods, m.Modify), m.TokenScope == command.TokenScopeSite
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
 	tokens, err := a.readTokens(v, basis, now)
 	if err != nil {
 		return nil, err
@@ -126,10 +127,13 @@ func (a *ACLs) addTokens(l *condition.List, v command.View, older []command.Edge
 	return perSite, nil
 }
 
-// readTokens returns all tokens if a scan is due, and otherwise the suspects.
+// readTokens returns the suspects, or all tokens if a scan is due. A scan also renews a.literal.
 func (a *ACLs) readTokens(v command.View, basis scanBasis, now time.Time) (tokens []*acl.Token, err error) {
 	if basis != a.basis || now.Sub(a.scanned) > tokenScanPeriod {
-		if tokens, err = acl.Tokens(v); err == nil {
+		policies, policiesErr := acl.Policies(acl.Containing(v, command.SitePlaceholder))
+		a.literal = slices.DeleteFunc(policies, func(p *acl.Policy) bool { return !p.MatchesSiteLiterally() })
+		tokens, err = acl.Tokens(v)
+		if err = cmp.Or(err, policiesErr); err == nil {
 			a.basis, a.scanned = basis, now
 		}
 		return tokens, err

@@ -47,7 +47,7 @@ func (v *settingsView) Settings(prefix, after string, fn func(command.Setting) b
 
 func (v *settingsView) expect(t *testing.T, a *ACLs, want string) {
 	t.Helper()
-	got, err := a.Conditions(v, []command.Edge{{Name: "e1", Site: "shop", EdgeReport: command.EdgeReport{Older: true}}}, now)
+	got, err := a.Conditions(v, []command.Edge{{Name: "e1", Site: "shop", Older: true}}, now)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -68,7 +68,7 @@ func TestACLs_FindRecordsThatCannotWork(t *testing.T) {
 		{token, `{"Root": "{site}/", "PerSite": true}`, "placeholder_unsupported:edges"},
 		{token, `{"Root": "{site}/", "PerSite": true, "Sites": ["shop"]}`, ""},
 		{command.SettingsOfSecrets + acl.Hash("anonymous"), `{"Policies": ["` + acl.ManagementPolicy + `"]}`, "anonymous_management:cluster"},
-		{"acl/policy/1", `{"Rules": "key \"{site}/a\" { policy = \"read\" }"}`, "placeholder_literal:ACL policies"},
+		{"acl/policy/1", `{"ID": "1", "Rules": "key \"{site}/a\" { policy = \"read\" }"}`, "placeholder_literal:ACL policies"},
 		{rule, `{"BindType": "policy", "BindName": "global-management"}`, ""},
 		{rule, `{"BindType": "role", "BindName": "${value.sub}"}`, ""},
 		{rule, `{"BindType": "role", "BindName": "typo"}`, "binding_missing:binding rules"},
@@ -93,5 +93,18 @@ func TestACLs_FollowChangesWithoutRescanningTokens(t *testing.T) {
 		v.expect(t, &a, "token_unscoped:tokens")
 	}
 	delete(v.settings, token)
+	v.expect(t, &a, "")
+}
+
+func TestACLs_DecodeOnlyPoliciesWithAPlaceholder(t *testing.T) {
+	v := settingsView{revision: 1, settings: map[string]string{
+		"acl/policy/1": "decoding this policy would fail",
+		"acl/policy/2": `{"ID": "2", "Rules": "key \"{site}/a\" { policy = \"read\" }"}`,
+	}}
+	var a ACLs
+	for range 2 {
+		v.expect(t, &a, "placeholder_literal:ACL policies")
+	}
+	v.settings["acl/policy/2"] = strings.Replace(v.settings["acl/policy/2"], "{", `{"PerSite": true, `, 1)
 	v.expect(t, &a, "")
 }

@@ -21,7 +21,7 @@ func (t Trust) hasAllEdges() bool { return !t.HasEdges || len(t.Edges.Edges) > 0
 // addRotation finds the nodes that the removal of an old cluster secret could cut off. A node without a
 // report is among them.
 func (t Trust) addRotation(l *condition.List, members, all []peer) {
-	i := slices.IndexFunc(members, func(p peer) bool { return p.Lifetime != "" && len(p.Authorities) > 1 })
+	i := slices.IndexFunc(members, func(p peer) bool { return p.hasSecret() && len(p.Authorities) > 1 })
 	if i < 0 || t.awaitsReports(members) {
 		return
 	}

@@ -89,7 +89,7 @@ func TestTrust_ComparesNodes(t *testing.T) {
 	} {
 		f, n1, n2, e1 = Trust{}, report("720h"), report("720h"), report("")
 		f.Sites = []command.Site{{Name: "hq", Servers: []command.Server{{Name: "n1", Health: n1}, {Name: "n2", Health: n2}}}}
-		f.Edges.Edges = []command.Edge{{Name: "e1", Site: "shop", EdgeReport: command.EdgeReport{State: command.EdgeLevel, TLS: true, Health: e1}}}
+		f.Edges.Edges = []command.Edge{{Name: "e1", Site: "shop", State: command.EdgeLevel, TLS: true, Health: e1}}
 		c.change()
 		for _, h := range []*command.NodeHealth{n1, n2, e1} {
 			*h = *condition.Compact(h) // the leader gets no more than this

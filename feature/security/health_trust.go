@@ -51,6 +51,9 @@ func newPeer(name, site string, h *command.NodeHealth) peer {
 	return p
 }
 
+// hasSecret reports whether p has the cluster secret. Only such a node issues certificates, and reports their lifetime.
+func (p peer) hasSecret() bool { return p.Lifetime != "" }
+
 // namesOf returns the names of the peers that match.
 func namesOf(peers []peer, match func(peer) bool) (names []string) {
 	for _, p := range peers {
@@ -68,8 +71,8 @@ func (t Trust) peers() (members, all []peer) {
 		for _, s := range site.Servers {
 			p := newPeer(s.Name, site.Name, s.Health)
 			p.plain = (s.TLS == command.TLSUnused && !p.reported) || (p.reported && s.Health.TLS == nil)
-			p.remote = s.Role == command.RoleLearner && p.safeguards["https"] && p.Lifetime == ""
-			p.connected = p.reported && s.State != "unreachable"
+			p.remote = s.Role == command.RoleLearner && p.safeguards["https"] && !p.hasSecret()
+			p.connected = p.reported && s.State != command.ReplicaUnreachable
 			members, versions[s.Version] = append(members, p), true
 		}
 	}
@@ -143,7 +146,7 @@ func addSafeguards(l *condition.List, site []peer, policy *command.SitePolicy) {
 func addLifetimes(l *condition.List, members, all []peer) {
 	var each []string
 	for _, p := range members {
-		if p.Lifetime != "" {
+		if p.hasSecret() {
 			each = append(each, p.Lifetime+" on "+condition.Some(namesOf(members, func(o peer) bool { return o.Lifetime == p.Lifetime })))
 		}
 	}

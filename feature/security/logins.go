@@ -258,26 +258,6 @@ func grant(v command.View, m *acl.AuthMethod, claims *login.Claims, t *acl.Token
 	return acl.MethodVersion(v, m.Name)
 }
 
-// namesOfLinks returns the names of the policies and the roles that grant has given to t, by ID.
-func namesOfLinks(v command.View, t *acl.Token) (policies, roles map[string]string, err error) {
-	policies, roles = map[string]string{}, map[string]string{}
-	for _, id := range t.Policies {
-		p, err := acl.PolicyByID(v, id)
-		if err != nil {
-			return nil, nil, err
-		}
-		policies[id] = p.Name
-	}
-	for _, id := range t.Roles {
-		role, err := acl.RoleByID(v, id)
-		if err != nil {
-			return nil, nil, err
-		}
-		roles[id] = role.Name
-	}
-	return policies, roles, nil
-}
-
 // storeLogin commits t, and fails if its auth method no longer has the given version afterwards. A
 // command cannot depend on a setting without changing it, and changing the version would make
 // concurrent logins conflict. Checking afterwards is as safe, because the secret is then never revealed.

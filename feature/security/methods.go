@@ -161,16 +161,14 @@ func (s *Service) putAuthMethod(x *http.Exchange) error {
 	}
 	x.NoteObject(m.Name, m.DisplayName)
 
-	var warnings []string
-	at, err := s.changeGrants(x, func(v command.View) (*command.SettingsChange, error) {
-		if err := http.CheckSupport(v, command.LevelLogins, "auth methods"); err != nil {
-			return nil, err
-		}
+	var warnings, opened []string
+	at, err := s.changeLogins(x, &opened, func(v command.View) (*command.SettingsChange, error) {
+		var wereOpen []string
 		switch old, err := acl.AuthMethodByName(v, m.Name); {
 		case err == nil && name == "":
 			return nil, http.BadRequest(fmt.Sprintf("Invalid Auth Method: An Auth Method with Name %q already exists", m.Name))
 		case err == nil:
-			m.Revisions = old.Revisions
+			m.Revisions, wereOpen = old.Revisions, openRules(v, old)
 			if r.TokenRateLimit == nil {
 				m.TokenRateLimit = old.TokenRateLimit
 			}
@@ -183,11 +181,6 @@ func (s *Service) putAuthMethod(x *http.Exchange) error {
 
 		if err := x.CheckCAS(m.Modify); err != nil {
 			return nil, err
-		}
-		if m.TokenScope != "" {
-			if err := http.CheckSupport(v, command.LevelFleets, "binding the tokens of logins to a site"); err != nil {
-				return nil, err
-			}
 		}
 
 		rules, err := acl.BindingRules(v, m.Name)
@@ -202,6 +195,7 @@ func (s *Service) putAuthMethod(x *http.Exchange) error {
 		}
 
 		warnings = openRules(v, m)
+		opened = slices.DeleteFunc(slices.Clone(warnings), func(w string) bool { return slices.Contains(wereOpen, w) })
 		return acl.PutAuthMethod(v, m)
 	})
 	if err != nil {
@@ -327,8 +321,8 @@ func (s *Service) putBindingRule(x *http.Exchange) error {
 	b.ID = cmp.Or(b.ID, http.NewUUID())
 	x.NoteObject(b.ID, b.BindName)
 
-	var warning string
-	at, err := s.changeGrants(x, func(v command.View) (*command.SettingsChange, error) {
+	var warnings []string
+	at, err := s.changeLogins(x, &warnings, func(v command.View) (*command.SettingsChange, error) {
 		if id != "" {
 			old, err := acl.BindingRuleByID(v, id)
 			if err != nil {
@@ -344,10 +338,7 @@ func (s *Service) putBindingRule(x *http.Exchange) error {
 		if err := x.CheckCAS(b.Modify); err != nil {
 			return nil, err
 		}
-		if warning, err = checkBindingRule(v, b); err != nil {
-			return nil, err
-		}
-		if err := checkPerSiteSupport(v, b.PerSite); err != nil {
+		if warnings, err = checkBindingRule(v, b); err != nil {
 			return nil, err
 		}
 		return acl.PutBindingRule(v, b)
@@ -359,20 +350,20 @@ func (s *Service) putBindingRule(x *http.Exchange) error {
 	b.Modify = at
 	b.Create = cmp.Or(b.Create, at)
 	reply := bindingReplyOf(b)
-	reply.Warning = warning
-	if warning != "" { // Consul's clients do not show it.
-		x.Log().Warn(warning)
+	reply.Warning = strings.Join(warnings, "; ")
+	if reply.Warning != "" { // Consul's clients do not show it.
+		x.Log().Warn(reply.Warning)
 	}
 	return x.ReplyValue(reply)
 }
 
-// checkBindingRule returns an error unless b fits its auth method, and a warning if it admits strangers.
-func checkBindingRule(v command.View, b *acl.BindingRule) (warning string, _ error) {
+// checkBindingRule returns an error unless b fits its auth method, and warnings if it admits strangers.
+func checkBindingRule(v command.View, b *acl.BindingRule) (warnings []string, _ error) {
 	m, err := acl.AuthMethodByName(v, b.AuthMethod)
 	if errors.Is(err, acl.ErrNotFound) {
-		return "", http.BadRequest(fmt.Sprintf("Invalid Binding Rule: no auth method has the name %q", b.AuthMethod))
+		return nil, http.BadRequest(fmt.Sprintf("Invalid Binding Rule: no auth method has the name %q", b.AuthMethod))
 	} else if err != nil {
-		return "", err
+		return nil, err
 	}
 	config, err := login.ParseConfig(m.Config)
 	if err == nil {
@@ -382,18 +373,18 @@ func checkBindingRule(v command.View, b *acl.BindingRule) (warning string, _ err
 		err = config.CheckRule(b)
 	}
 	if err != nil {
-		return "", http.BadRequest("Invalid Binding Rule: " + err.Error())
+		return nil, http.BadRequest("Invalid Binding Rule: " + err.Error())
 	}
 	others, err := acl.BindingRules(v, m.Name)
 	if b.Modify == 0 && len(others) >= maxBindingRules {
-		return "", http.BadRequest(fmt.Sprintf("Invalid Binding Rule: an auth method may have at most %d rules", maxBindingRules)).
+		return nil, http.BadRequest(fmt.Sprintf("Invalid Binding Rule: an auth method may have at most %d rules", maxBindingRules)).
 			Advise("use ${value.NAME} in BindName, so that one rule serves many workloads")
 	}
 	open := login.OpenRules(m, append(slices.DeleteFunc(others, func(o *acl.BindingRule) bool { return o.ID == b.ID }), b))
-	if b.BindType == "root" { // It can let strangers in through the other rules.
-		return strings.Join(slices.Sorted(maps.Values(open)), "; "), err
+	if b.BindType != "root" { // A root can let strangers in through the other rules.
+		maps.DeleteFunc(open, func(id, _ string) bool { return id != b.ID })
 	}
-	return open[b.ID], err
+	return slices.Sorted(maps.Values(open)), err
 }
 
 // renameInRules adds to c the changes with which the binding rules follow the renaming of a role or a

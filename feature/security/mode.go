@@ -33,7 +33,7 @@ func (s *Service) putACLMode(x *http.Exchange) error {
 	_, err := x.ChangeSettings(x.Store, maxACLAttempts, func(v command.View) (*command.SettingsChange, error) {
 		setting, at, err := command.ReadACLSetting(v)
 		members, membersErr := v.Members()
-		if err := cmp.Or(err, membersErr, http.CheckSupport(v, command.LevelFleets, "an ACL mode for the whole cluster")); err != nil {
+		if err := cmp.Or(err, membersErr); err != nil {
 			return nil, err
 		}
 
@@ -45,7 +45,7 @@ func (s *Service) putACLMode(x *http.Exchange) error {
 			return nil, &http.Problem{
 				Status: nethttp.StatusConflict, Code: http.CodeChanged, HintInText: true,
 				Text: fmt.Sprintf("The flags of %s are stricter than the mode %s", strings.Join(names, ", "), wanted.Mode),
-				Hint: "first restart these nodes without --acl; the cluster keeps its mode in the meantime",
+				Hint: "first restart these nodes without --acl, and with --insecure if they listen beyond loopback; the cluster keeps its mode in the meantime",
 			}
 		}
 

@@ -66,7 +66,7 @@ func (s *Service) recordACLFlags(ctx context.Context) error {
 	case first > 0 || at > 0:
 	case flags != command.ACLDeny:
 		return nil
-	case keys == 0 || !command.AllSupport(members, command.LevelFleets):
+	case keys == 0:
 		return errNothingToRecord
 	}
 

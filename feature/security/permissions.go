@@ -92,11 +92,7 @@ func (s *Service) authorizeAll(x *http.Exchange) error {
 	}
 
 	// The mirrors are optional information, so a failure to read them is ignored.
-	var mirrors []remotecopy.Owned
-	_, _ = s.api.Unguarded().Read(x.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (err error) {
-		mirrors, err = remotecopy.Mirrors(v)
-		return err
-	})
+	mirrors, _ := command.ReadWith(x.Context(), s.api.Unguarded(), command.ReadStale, remotecopy.Mirrors)
 
 	for i := range asked {
 		a := &asked[i]

@@ -176,7 +176,7 @@ func (s *Service) putPolicy(x *http.Exchange) error {
 				return nil, err
 			}
 		}
-		return c, checkPerSiteSupport(v, p.PerSite)
+		return c, nil
 	})
 	if err != nil {
 		return err
@@ -247,7 +247,7 @@ func (s *Service) getRole(x *http.Exchange) error {
 		if err != nil {
 			return nil, notFound404("role", err)
 		}
-		policies, err := namesOfPolicies(v)
+		policies, err := namesOfPolicies(v, r.Policies)
 		return roleReplyOf(r, policies), err
 	})
 }
@@ -255,11 +255,15 @@ func (s *Service) getRole(x *http.Exchange) error {
 // getRoles serves GET /v1/acl/roles.
 func (s *Service) getRoles(x *http.Exchange) error {
 	return replyACL(x, func(v command.View) (any, error) {
-		policies, err := namesOfPolicies(v)
+		all, err := acl.Roles(v)
 		if err != nil {
 			return nil, err
 		}
-		all, err := acl.Roles(v)
+		var linked []string
+		for _, r := range all {
+			linked = append(linked, r.Policies...)
+		}
+		policies, err := namesOfPolicies(v, linked)
 		replies := make([]*roleReply, 0, len(all))
 		for _, r := range all {
 			if id := x.Query.Get(http.ParamPolicy); id == "" || slices.Contains(r.Policies, id) {
@@ -323,7 +327,7 @@ func (s *Service) putRole(x *http.Exchange) error {
 				return nil, err
 			}
 		}
-		policies, err = namesOfPolicies(v)
+		policies, err = namesOfPolicies(v, role.Policies)
 		return c, err
 	})
 	if err != nil {

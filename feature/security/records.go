@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	nethttp "net/http"
+	"slices"
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -169,22 +170,34 @@ func linksOf(ids []string, names map[string]string) []link {
 	return links
 }
 
-func namesOfPolicies(v command.View) (map[string]string, error) {
-	all, err := acl.Policies(v)
-	names := make(map[string]string, len(all))
-	for _, p := range all {
-		names[p.ID] = p.Name
+// namesByID returns the names of those objects that exist, by ID.
+func namesByID[T any](v command.View, ids []string, byID func(acl.Records, string) (T, error), name func(T) string) (map[string]string, error) {
+	names := map[string]string{}
+	for _, id := range slices.Compact(slices.Sorted(slices.Values(ids))) {
+		if found, err := byID(v, id); err == nil {
+			names[id] = name(found)
+		} else if !errors.Is(err, acl.ErrNotFound) {
+			return nil, err
+		}
 	}
-	return names, err
+	return names, nil
 }
 
-func namesOfRoles(v command.View) (map[string]string, error) {
-	all, err := acl.Roles(v)
-	names := make(map[string]string, len(all))
-	for _, r := range all {
-		names[r.ID] = r.Name
+func namesOfPolicies(v command.View, ids []string) (map[string]string, error) {
+	return namesByID(v, ids, acl.PolicyByID, func(p *acl.Policy) string { return p.Name })
+}
+
+// namesOfLinks returns the names of the policies and the roles of the tokens.
+func namesOfLinks(v command.View, tokens ...*acl.Token) (policies, roles map[string]string, err error) {
+	var ofPolicies, ofRoles []string
+	for _, t := range tokens {
+		ofPolicies, ofRoles = append(ofPolicies, t.Policies...), append(ofRoles, t.Roles...)
 	}
-	return names, err
+	if policies, err = namesOfPolicies(v, ofPolicies); err != nil {
+		return nil, nil, err
+	}
+	roles, err = namesByID(v, ofRoles, acl.RoleByID, func(r *acl.Role) string { return r.Name })
+	return policies, roles, err
 }
 
 // identitiesOf removes the empty values from the service identities, node identities and templated

@@ -1,6 +1,9 @@
 package security_test
 
 import (
+	"context"
+	"fmt"
+	"maps"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -10,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/agent"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/security/pki"
@@ -59,20 +63,20 @@ func TestRotation_ReachesEdgesBehindARelayAndLosesNoWrite(t *testing.T) {
 		shop := w.StartSite("shop", 2)
 		w.Throttle("shop", 50_000)
 		var writing sync.WaitGroup
-		done := make(chan struct{})
+		ctx, stopWriting := context.WithCancel(w.Ctx)
 		defer writing.Wait()
-		defer close(done)
-		for _, h := range shop {
+		defer stopWriting()
+		written := make([]map[string]string, len(shop))
+		for i, h := range shop {
+			written[i] = map[string]string{}
 			writing.Go(func() {
-				for {
-					select {
-					case <-done:
-						return
-					default:
-					}
-					if status, body := h.Request(http.MethodPut, "/v1/kv/k", w.Noise(2000), "", ""); status != http.StatusOK {
+				for ctx.Err() == nil {
+					key, value := fmt.Sprintf("%s/%d", h, len(written[i])), w.Noise(2000)
+					if status, body := h.Request(http.MethodPut, "/v1/kv/"+key, value, "", ""); status != http.StatusOK {
 						w.Errorf("a write at %s: %d %s", h, status, body)
+						return
 					}
+					written[i][key] = value
 				}
 			})
 		}
@@ -81,9 +85,22 @@ func TestRotation_ReachesEdgesBehindARelayAndLosesNoWrite(t *testing.T) {
 		awaitRotation(n1, 20*time.Second, "rotation_ready:cluster")
 		setSecrets(newSecret)
 		awaitRotation(n1, 25*time.Second, "rotation_finished:cluster")
-		for _, h := range shop {
+		stopWriting()
+		writing.Wait()
+		for i, h := range shop {
 			if cas := h.Status().TLS.Authorities; len(cas) != 1 {
 				w.Errorf("%s trusts %q", h, cas)
+			}
+			for _, reader := range append([]*agenttest.Host{n1}, shop...) {
+				records, _, err := reader.KV().List(w.Ctx, h.Name+"/", client.Consistent())
+				w.Must(err)
+				stored := map[string]string{}
+				for _, r := range records {
+					stored[r.Key] = string(r.Value)
+				}
+				if len(stored) == 0 || !maps.Equal(stored, written[i]) {
+					w.Errorf("the %d keys at %s differ from the %d that %s has written", len(stored), reader, len(written[i]), h)
+				}
 			}
 		}
 	})

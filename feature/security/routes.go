@@ -8,7 +8,15 @@ import (
 
 const bootstrapPath = "/v1/acl/bootstrap"
 
-var paramsOfGrants = http.ParamsOfWaits | http.ParamSet(http.ParamCAS, http.ParamStrict, http.ParamForce)
+// handleGrant adds a route that changes a token, policy, role, auth method or binding rule.
+func (s *Service) handleGrant(method, path string, handle http.HandlerFunc, action string) {
+	s.api.Handle(method, path, handle, http.RuleACLWrite, http.Options{
+		Params:    http.ParamsOfWaits | http.ParamSet(http.ParamCAS, http.ParamStrict, http.ParamForce),
+		Effects:   http.CheckedOnRequest,
+		NeedsACLs: true,
+		Action:    action,
+	})
+}
 
 func (s *Service) addRoutes() {
 	s.api.Handle("GET", "/v1/operator/diagnostics", s.getDiagnostics, http.RuleACLWrite, http.Options{Params: http.ParamSet(http.ParamID)})
@@ -28,18 +36,8 @@ func (s *Service) addRoutes() {
 	})
 
 	s.api.Handle("GET", "/v1/acl/token/*id", s.getToken, http.RuleData, http.Options{Params: http.ParamsOfReads, Edge: true, NeedsACLs: true})
-	s.api.Handle("PUT", "/v1/acl/token/*id", s.putToken, http.RuleACLWrite, http.Options{
-		Effects:   http.CheckedOnRequest,
-		Params:    paramsOfGrants,
-		NeedsACLs: true,
-		Action:    "created or updated an ACL token",
-	})
-	s.api.Handle("DELETE", "/v1/acl/token/*id", s.deleteToken, http.RuleACLWrite, http.Options{
-		Effects:   http.CheckedOnRequest,
-		Params:    paramsOfGrants,
-		NeedsACLs: true,
-		Action:    "deleted an ACL token",
-	})
+	s.handleGrant("PUT", "/v1/acl/token/*id", s.putToken, "created or updated an ACL token")
+	s.handleGrant("DELETE", "/v1/acl/token/*id", s.deleteToken, "deleted an ACL token")
 	s.api.Handle("GET", "/v1/acl/tokens", s.getTokens, http.RuleACLRead, http.Options{
 		Params:    http.ParamsOfReads | http.ParamSet(http.ParamPolicy, http.ParamRole, http.ParamServiceName, http.ParamAuthMethod),
 		NeedsACLs: true,
@@ -50,67 +48,27 @@ func (s *Service) addRoutes() {
 	s.api.Handle("POST", "/v1/acl/logout", s.postLogout, http.RuleOpen, http.Options{Edge: true, NeedsACLs: true, Audit: true, Action: http.LoggedElsewhere})
 
 	s.api.Handle("GET", "/v1/acl/policy/*id", s.getPolicy, http.RuleACLRead, http.Options{Params: http.ParamsOfReads, NeedsACLs: true})
-	s.api.Handle("PUT", "/v1/acl/policy/*id", s.putPolicy, http.RuleACLWrite, http.Options{
-		Effects:   http.CheckedOnRequest,
-		Params:    paramsOfGrants,
-		NeedsACLs: true,
-		Action:    "created or updated an ACL policy",
-	})
-	s.api.Handle("DELETE", "/v1/acl/policy/*id", s.deletePolicy, http.RuleACLWrite, http.Options{
-		Effects:   http.CheckedOnRequest,
-		Params:    paramsOfGrants,
-		NeedsACLs: true,
-		Action:    "deleted an ACL policy",
-	})
+	s.handleGrant("PUT", "/v1/acl/policy/*id", s.putPolicy, "created or updated an ACL policy")
+	s.handleGrant("DELETE", "/v1/acl/policy/*id", s.deletePolicy, "deleted an ACL policy")
 	s.api.Handle("GET", "/v1/acl/policies", s.getPolicies, http.RuleACLRead, http.Options{
 		Params: http.ParamsOfReads | http.ParamSet(http.ParamPolicy), NeedsACLs: true,
 	})
 
 	s.api.Handle("GET", "/v1/acl/role/*id", s.getRole, http.RuleACLRead, http.Options{Params: http.ParamsOfReads, NeedsACLs: true})
-	s.api.Handle("PUT", "/v1/acl/role/*id", s.putRole, http.RuleACLWrite, http.Options{
-		Effects:   http.CheckedOnRequest,
-		Params:    paramsOfGrants,
-		NeedsACLs: true,
-		Action:    "created or updated an ACL role",
-	})
-	s.api.Handle("DELETE", "/v1/acl/role/*id", s.deleteRole, http.RuleACLWrite, http.Options{
-		Effects:   http.CheckedOnRequest,
-		Params:    paramsOfGrants,
-		NeedsACLs: true,
-		Action:    "deleted an ACL role",
-	})
+	s.handleGrant("PUT", "/v1/acl/role/*id", s.putRole, "created or updated an ACL role")
+	s.handleGrant("DELETE", "/v1/acl/role/*id", s.deleteRole, "deleted an ACL role")
 	s.api.Handle("GET", "/v1/acl/roles", s.getRoles, http.RuleACLRead, http.Options{
 		Params: http.ParamsOfReads | http.ParamSet(http.ParamPolicy), NeedsACLs: true,
 	})
 
 	s.api.Handle("GET", "/v1/acl/auth-method/*name", s.getAuthMethod, http.RuleACLRead, http.Options{Params: http.ParamsOfReads, NeedsACLs: true})
-	s.api.Handle("PUT", "/v1/acl/auth-method/*name", s.putAuthMethod, http.RuleACLWrite, http.Options{
-		Effects:   http.CheckedOnRequest,
-		Params:    paramsOfGrants,
-		NeedsACLs: true,
-		Action:    "created or updated an auth method",
-	})
-	s.api.Handle("DELETE", "/v1/acl/auth-method/*name", s.deleteAuthMethod, http.RuleACLWrite, http.Options{
-		Effects:   http.CheckedOnRequest,
-		Params:    paramsOfGrants,
-		NeedsACLs: true,
-		Action:    "deleted an auth method and its tokens",
-	})
+	s.handleGrant("PUT", "/v1/acl/auth-method/*name", s.putAuthMethod, "created or updated an auth method")
+	s.handleGrant("DELETE", "/v1/acl/auth-method/*name", s.deleteAuthMethod, "deleted an auth method and its tokens")
 	s.api.Handle("GET", "/v1/acl/auth-methods", s.getAuthMethods, http.RuleACLRead, http.Options{Params: http.ParamsOfReads, NeedsACLs: true})
 
 	s.api.Handle("GET", "/v1/acl/binding-rule/*id", s.getBindingRule, http.RuleACLRead, http.Options{Params: http.ParamsOfReads, NeedsACLs: true})
-	s.api.Handle("PUT", "/v1/acl/binding-rule/*id", s.putBindingRule, http.RuleACLWrite, http.Options{
-		Effects:   http.CheckedOnRequest,
-		Params:    paramsOfGrants,
-		NeedsACLs: true,
-		Action:    "created or updated a binding rule",
-	})
-	s.api.Handle("DELETE", "/v1/acl/binding-rule/*id", s.deleteBindingRule, http.RuleACLWrite, http.Options{
-		Effects:   http.CheckedOnRequest,
-		Params:    paramsOfGrants,
-		NeedsACLs: true,
-		Action:    "deleted a binding rule",
-	})
+	s.handleGrant("PUT", "/v1/acl/binding-rule/*id", s.putBindingRule, "created or updated a binding rule")
+	s.handleGrant("DELETE", "/v1/acl/binding-rule/*id", s.deleteBindingRule, "deleted a binding rule")
 	s.api.Handle("GET", "/v1/acl/binding-rules", s.getBindingRules, http.RuleACLRead, http.Options{
 		Params: http.ParamsOfReads | http.ParamSet(http.ParamAuthMethod), NeedsACLs: true,
 	})

@@ -32,8 +32,6 @@ type Config struct {
 	// DataDir, if set, is where AllowBootstrap leaves its request. Role is the role in the node's flags.
 	DataDir string
 	Role    command.Role
-	// Level returns the protocol version that all members support. Only Add needs it.
-	Level func() uint32
 	// Initial, if set, is stored in a new cluster. Every bootstrap by a client then needs AllowBootstrap.
 	Initial *Initial
 	Log     hclog.Logger
@@ -49,6 +47,8 @@ type Service struct {
 	workloads workloadLimit  // used only on the leader
 	// initialized is set once the cluster is known not to need Config.Initial.
 	initialized atomic.Bool
+	// rotationEnds leads to recordAuthoritiesLoop. It is nil if that does not run.
+	rotationEnds chan rotationEnd
 }
 
 // Add adds the feature to a member. The result also takes the logins of the edges that the member feeds.
@@ -60,6 +60,7 @@ func Add(n *node.Node, api *http.Server, monitor *health.Monitor, cfg Config) Lo
 	n.Handle(peerproto.MethodDiagnostics, node.JSON(s.serveDiagnostics))
 	api.Go(s.watchACLBootstrap)
 	if cfg.TrustedCAs != nil {
+		s.rotationEnds = make(chan rotationEnd, 1)
 		api.Go(s.recordAuthoritiesLoop)
 	}
 	monitor.Checks = append(monitor.Checks, s.checks()...)

@@ -133,11 +133,10 @@ type tokenRequest struct {
 type ttl login.Duration
 
 func (d *ttl) UnmarshalJSON(b []byte) error {
-	err := (*login.Duration)(d).UnmarshalJSON(b)
-	if err != nil && b[0] == '"' {
+	if (*login.Duration)(d).UnmarshalJSON(b) != nil {
 		return errors.New("ExpirationTTL: " + string(b) + " is not a duration like 24h")
 	}
-	return err
+	return nil
 }
 
 // applySites binds t to the site selectors of the request, if it has that field. An entry that t
@@ -154,9 +153,6 @@ func (r *tokenRequest) applySites(v command.View, t *acl.Token) error {
 			return http.BadRequest("Invalid Sites: " + err.Error())
 		}
 		if !siterules.IsSiteName(selector) {
-			if err := http.CheckSupport(v, command.LevelFleets, "patterns and labels in the sites of a token"); err != nil {
-				return err
-			}
 			t.BySelector = true
 		}
 	}
@@ -192,7 +188,7 @@ func (r *tokenRequest) apply(v command.View, t *acl.Token, now time.Time) (err e
 		return err
 	}
 	if r.RateLimit != nil {
-		if err := checkRateLimit(v, *r.RateLimit); err != nil {
+		if err := checkRateLimit(*r.RateLimit); err != nil {
 			return err
 		}
 		t.RateLimit = *r.RateLimit
@@ -255,15 +251,7 @@ func (r *tokenRequest) applyRoot(v command.View, t *acl.Token) error {
 		return http.BadRequest("Invalid Root: the token is for many sites, and all of its sites would share their keys: " + warning)
 	}
 	t.Root, t.PerSite = r.Root, siterules.HasSitePlaceholder(r.Root)
-	return checkPerSiteSupport(v, t.PerSite)
-}
-
-// checkPerSiteSupport returns an error if a record uses {site}, and any member would match it literally.
-func checkPerSiteSupport(v command.View, used bool) error {
-	if !used {
-		return nil
-	}
-	return http.CheckSupport(v, command.LevelFleets, command.SitePlaceholder+" in policies and root prefixes")
+	return nil
 }
 
 // applyCertificates sets the token's client certificate names. It rejects a name that is already
@@ -306,9 +294,7 @@ func (s *Service) ReportUses(ctx context.Context) error {
 	var c *command.SettingsChange
 	var done func()
 	_, err := s.api.Unguarded().Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (err error) {
-		if err = http.CheckSupport(v, command.LevelTokens, "ACL tokens"); err == nil {
-			c, done, err = s.api.Tokens().ReportUses(v)
-		}
+		c, done, err = s.api.Tokens().ReportUses(v)
 		return err
 	})
 	if err != nil || c == nil {
@@ -325,11 +311,7 @@ func (s *Service) ReportUses(ctx context.Context) error {
 // replyToken builds the response for t, including the names of its policies and roles. The response
 // contains secret only if it is the secret of t.
 func replyToken(x *http.Exchange, v command.View, t *acl.Token, secret string) (any, error) {
-	policies, err := namesOfPolicies(v)
-	if err != nil {
-		return nil, err
-	}
-	roles, err := namesOfRoles(v)
+	policies, roles, err := namesOfLinks(v, t)
 	r := tokenReplyOf(t, policies, roles)
 	if secret != "" && acl.Hash(secret) == t.Secret {
 		r.SecretID = secret
@@ -385,15 +367,11 @@ func (s *Service) getTokens(x *http.Exchange) error {
 		return http.BadRequest("can only filter by one of: policy, role, servicename, authmethod")
 	}
 	return replyACL(x, func(v command.View) (any, error) {
-		policies, err := namesOfPolicies(v)
-		if err != nil {
-			return nil, err
-		}
-		roles, err := namesOfRoles(v)
-		if err != nil {
-			return nil, err
-		}
 		all, err := acl.Tokens(v)
+		if err != nil {
+			return nil, err
+		}
+		policies, roles, err := namesOfLinks(v, all...)
 		replies := make([]tokenReply, 0, len(all))
 		for _, t := range all {
 			if t.Expires.IsZero() || t.Expires.After(s.api.Tokens().Time()) {
@@ -570,12 +548,9 @@ func (s *Service) deleteToken(x *http.Exchange) error {
 }
 
 // checkRateLimit returns an error unless a token can be given the rate limit, which may be 0.
-func checkRateLimit(v command.View, rate float64) error {
-	if rate == 0 {
-		return nil
-	}
-	if rate < http.MinTokenRate {
+func checkRateLimit(rate float64) error {
+	if rate != 0 && rate < http.MinTokenRate {
 		return http.BadRequest(fmt.Sprintf("Invalid RateLimit: it must be at least %g requests per second", http.MinTokenRate)).Advise("use 0 for no limit")
 	}
-	return http.CheckSupport(v, command.LevelQuotas, "rate limits")
+	return nil
 }

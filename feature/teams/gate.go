@@ -93,7 +93,7 @@ func (g *gate) reserve(ctx context.Context, w *node.Write) (node.Hold, error) {
 	}
 	quotas := g.hourlyQuotas()
 	claim := g.estimate(w, quotas)
-	if (claim.Owner == 0 && !quotas.Any()) || g.state.Level() < command.LevelFleets {
+	if claim.Owner == 0 && !quotas.Any() {
 		return nil, nil
 	}
 	lasts := claim.Hourly.Total()+claim.Amounts[accounting.ResourceResults]+claim.Amounts[accounting.ResourceSessions] > 0
@@ -181,6 +181,8 @@ func (g *gate) estimate(w *node.Write, quotas *ledger.Quotas) ledger.Claim {
 	case *command.Lock:
 		if c.Wait && !c.Resume {
 			claim.Amounts[accounting.ResourceSessions] = size
+		} else if c.Create != nil {
+			claim.Amounts[accounting.ResourceSessions] = size - int64(len(c.Key)+len(c.Value))
 		}
 	case *command.SettingsChange:
 		for _, change := range c.Changes {

@@ -45,7 +45,7 @@ func withLeader(t *testing.T, test func(*testing.T, *testLeader)) {
 		l.gate = newGate(l, cfg, Config{State: state, OnceBytes: 16 << 10}, &share.Priority{})
 		l.apply(t, command.Append(nil, &command.Init{
 			Cluster: command.Cluster{ID: "c", Datacenter: "dc1", HomeSite: "home", Epoch: 1},
-			Members: []command.Member{{ID: "n1", Name: "n1", Site: "home", Role: command.RoleVoter, RaftAddr: "n1.test:8300", Level: command.Level}},
+			Members: []command.Member{{ID: "n1", Name: "n1", Site: "home", Role: command.RoleVoter, RaftAddr: "n1.test:8300", Level: command.Protocol}},
 		}))
 		test(t, l)
 	})

@@ -29,7 +29,7 @@ func (g *gate) purgeLoop(ctx context.Context) {
 // needsPurge reports whether a purge is due. Only a lack of room justifies the first command that prevents a downgrade.
 func (g *gate) needsPurge() bool {
 	clock, scarce := g.node.Tenure(), g.ledger.IsHalfFull(accounting.ResourceResults)
-	if clock == nil || g.state.Level() < command.LevelFleets || (!scarce && !g.state.HasUsedLevel(command.LevelFleets)) {
+	if clock == nil || (!scarce && !g.state.HasUsedProtocol(command.ProtocolFleets)) {
 		return false
 	}
 	first, err := g.state.FirstExpiry()

@@ -31,8 +31,7 @@ type State interface {
 	ledger.State
 	View() (command.View, error)
 	SettingsChanged() uint64
-	Level() uint32
-	HasUsedLevel(level uint32) bool
+	HasUsedProtocol(protocol uint32) bool
 	FirstExpiry() (command.Stamp, error)
 	Quotas() ([]command.Quota, error)
 	DataBytes() uint64

@@ -158,6 +158,9 @@ func (c *conn) respond() (keepOpen bool) {
 	r := c.r
 	r.Method, r.ContentLength, r.Body = c.head.method, c.head.length, nethttp.NoBody
 	r.URL.Path, r.URL.RawQuery, _ = strings.Cut(string(c.head.target), "?")
+	if r.Host != string(c.head.host) { // saves an allocation, because it rarely changes
+		r.Host = string(c.head.host)
+	}
 	for _, f := range c.head.kept {
 		if r.Header == nil {
 			r.Header = nethttp.Header{}

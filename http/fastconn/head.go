@@ -48,7 +48,7 @@ type field struct {
 var knownFields = func() map[string]fieldUse {
 	uses := map[string]fieldUse{"host": fieldHost, "content-length": fieldLength, "connection": fieldConnection}
 	for _, name := range []string{
-		"accept-charset", "accept-encoding", "accept-language", "authorization", "cache-control", "content-type", "cookie", "forwarded", "pragma", "referer",
+		"accept-charset", "accept-encoding", "authorization", "cache-control", "content-type", "cookie", "forwarded", "pragma",
 		"traceparent", "tracestate", "user-agent", "via", "x-consul-token", "x-forwarded-host", "x-forwarded-proto", "x-real-ip", "x-request-id",
 	} {
 		uses[name] = fieldIgnored
@@ -64,7 +64,8 @@ const maxFieldName = 24
 type head struct {
 	method string
 	target []byte // path and query
-	length int64  // of the body
+	host   []byte
+	length int64 // of the body
 	kept   []keptField
 
 	hosts, lengths, connections int // occurrences of each field
@@ -171,6 +172,7 @@ func (h *head) parseField(s *Server, line []byte) bool {
 	switch f := s.fields[string(lower[:len(name)])]; f.use {
 	case fieldHost:
 		h.hosts++
+		h.host = value
 		return plainHost(value)
 	case fieldLength:
 		h.lengths++

@@ -17,7 +17,7 @@ import (
 )
 
 // Handler serves a request, and reports whether the response is complete. If it is not, the server
-// closes the connection without sending anything more. In r, only the method, URL, body, content
+// closes the connection without sending anything more. In r, only the method, URL, host, body, content
 // length, context and the header fields in Config.Fields are set.
 type Handler func(w *Response, r *nethttp.Request) (whole bool)
 

@@ -32,13 +32,16 @@ func DeniedReaders(r Records, prefix string, byDefault Access) (readers []Denied
 			readers, seen[combination] = append(readers, DeniedReader{name, root, New(all, Read), New(all, byDefault)}), true
 		}
 	}
-	policies, err := Policies(r)
-	for _, p := range policies {
-		rules[p.ID], _, _ = Parse(p.Rules) // They were validated when they were stored.
-		add(fmt.Sprintf("policy %q", p.Name), "", []string{p.ID})
-	}
-	if err != nil || len(readers) == 0 {
-		return nil, err
+	// The policies that deny nothing matter only in combination with one that does.
+	for _, candidates := range []Records{Containing(r, Deny.String()), r} {
+		policies, err := Policies(candidates)
+		for _, p := range policies {
+			rules[p.ID], _, _ = Parse(p.Rules) // They were validated when they were stored.
+			add(fmt.Sprintf("policy %q", p.Name), "", []string{p.ID})
+		}
+		if err != nil || len(readers) == 0 {
+			return nil, err
+		}
 	}
 	roles, rolesErr := Roles(r)
 	ofRole := map[string][]string{}
@@ -63,7 +66,7 @@ const ExampleKey = "any-key"
 // ExampleKeys returns a key under from for each rule that names a key under from or its copy under to. Together
 // they stand for all keys that a mirror may ever copy.
 func ExampleKeys(r Records, from, to string) ([]string, error) {
-	policies, err := Policies(r)
+	policies, err := Policies(Containing(r, from, to))
 	keys := []string{from + ExampleKey}
 	for _, p := range policies {
 		rules, _, _ := Parse(p.Rules) // They were validated when they were stored.

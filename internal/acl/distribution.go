@@ -100,7 +100,7 @@ func (d *Distribution) Put(s command.Setting) error {
 
 // Delete removes a setting, if it exists.
 func (d *Distribution) Delete(name string) {
-	d.replace(record{Setting: command.Setting{Name: name}})
+	d.replace(record{Name: name})
 }
 
 // decode finds the references in the value of a setting.
@@ -308,7 +308,7 @@ func (r *record) find(site string) (i int, held bool) {
 func (d *Distribution) record(name string) *record {
 	r := d.records[name]
 	if r == nil {
-		r = &record{Setting: command.Setting{Name: name}}
+		r = &record{Name: name}
 		d.records[name] = r
 	}
 	return r
@@ -324,7 +324,7 @@ func (d *Distribution) Changes(fn func(Placement)) {
 		case placed:
 			fn(Placement{Site: p.site, Setting: p.Setting})
 		default:
-			fn(Placement{Site: p.site, Setting: command.Setting{Name: p.Name}, Withdrawn: true})
+			fn(Placement{Site: p.site, Name: p.Name, Withdrawn: true})
 		}
 		if !p.exists && len(p.holders) == 0 {
 			delete(d.records, p.Name)

@@ -26,9 +26,11 @@ func (r *Resolver) Effects(v command.View, c *command.SettingsChange, p *command
 		case strings.HasPrefix(name, spaceMethods):
 			w.noteReplacedTrust(p, name)
 		case strings.HasPrefix(name, spacePolicies), strings.HasPrefix(name, spaceRoles):
-			mayDemote = true
-			if change.Delete {
-				w.noteHolders(p, name)
+			for _, t := range w.holders(name) {
+				mayDemote = mayDemote || managesACLs(w.grantsOf(v, t.Secret))
+				if change.Delete {
+					p.Note(command.EffectLockOut, "tokens lose the permissions of the deleted policy or role", t.Accessor)
+				}
 			}
 		}
 	}
@@ -49,20 +51,9 @@ func (r *Resolver) EffectsOfDeletedMethod(v command.View, name string, p *comman
 	return err
 }
 
-func (r *Resolver) unexpiredTokens(v command.View) ([]*Token, error) {
-	all, err := Tokens(v)
+func (r *Resolver) unexpiredTokens(records Records) ([]*Token, error) {
+	all, err := Tokens(records)
 	return slices.DeleteFunc(all, func(t *Token) bool { return (&Identity{Token: t}).Expired(r.Time()) }), err
-}
-
-// noteHolders notes the tokens that use the policy or the role in the named setting.
-func (w *review) noteHolders(p *command.Plan, setting string) {
-	tokens, _ := w.resolver.unexpiredTokens(w.before) // as in Review
-	for _, t := range tokens {
-		policies, _ := policiesOf(w.before, t)
-		if slices.Contains(policies, strings.TrimPrefix(setting, spacePolicies)) || slices.Contains(t.Roles, strings.TrimPrefix(setting, spaceRoles)) {
-			p.Note(command.EffectLockOut, "tokens lose the permissions of the deleted policy or role", t.Accessor)
-		}
-	}
 }
 
 // noteLastManagers notes the tokens that manage ACLs, if none does after the change.
@@ -85,6 +76,9 @@ func (w *review) noteLostSites(p *command.Plan, hash string) error {
 	was, wasErr := TokenBySecret(w.before, hash)
 	is, isErr := TokenBySecret(w.after, hash)
 	if updated := wasErr == nil && isErr == nil; !updated || slices.Equal(was.Sites, is.Sites) {
+		return nil
+	}
+	if len(was.Sites) == 0 && !managesACLs(w.grantsOf(w.before, hash)) { // Binding a token states that it stops working elsewhere.
 		return nil
 	}
 	sites, err := edgeinfo.RemoteSites(w.before)

@@ -29,7 +29,7 @@ func (r *Resolver) Review(v command.View, c *command.SettingsChange) []string {
 		case strings.HasPrefix(name, spacePolicies):
 			w.checkPolicy(name[len(spacePolicies):])
 		case strings.HasPrefix(name, spaceRoles) && change.Index > 0:
-			w.checkAllHolders()
+			w.checkAllHolders(name)
 		}
 	}
 	if slices.ContainsFunc(c.Changes, affectsLogins) {
@@ -53,33 +53,20 @@ func affectsLogins(c command.SettingChange) bool {
 // UnscopedLogins returns, by auth method, a sentence for each policy, role or root prefix with {site} that a
 // login can get in a token that is valid at every site. It skips the records that it cannot read.
 func UnscopedLogins(r Records) map[string][]string {
+	found, perSite := map[string][]string{}, Containing(r, "PerSite")
 	methods, _ := AuthMethods(r)
-	if methods = slices.DeleteFunc(methods, func(m *AuthMethod) bool { return m.TokenScope == command.TokenScopeSite }); len(methods) == 0 {
-		return nil
-	}
-	perSite, names := map[string]bool{}, map[string][]string{} // by policy ID, and by bind type
-	policies, _ := Policies(r)
-	for _, p := range policies {
-		if p.PerSite {
-			perSite[p.ID], names["policy"] = true, append(names["policy"], p.Name)
-		}
-	}
-	roles, _ := Roles(r)
-	for _, role := range roles {
-		if slices.ContainsFunc(role.Policies, func(id string) bool { return perSite[id] }) {
-			names["role"] = append(names["role"], role.Name)
-		}
-	}
-	found := map[string][]string{}
 	for _, m := range methods {
+		if m.TokenScope == command.TokenScopeSite {
+			continue
+		}
 		rules, _ := BindingRules(r, m.Name)
 		for _, b := range rules {
-			candidates := names[b.BindType]
+			bound := b.boundPolicies(r)
 			if b.PerSite {
-				candidates = []string{b.BindName}
+				bound = map[string][]string{b.BindName: nil}
 			}
-			for _, name := range candidates {
-				if b.mayBind(name) {
+			for _, name := range slices.Sorted(maps.Keys(bound)) {
+				if b.PerSite || anyPerSite(perSite, bound[name]) {
 					found[m.Name] = append(found[m.Name], fmt.Sprintf("the %s %s uses {site}, but the tokens of %s are valid at every site, so a token from "+
 						"one site can use the keys of another (the auth method needs --token-scope site)", b.BindType, name, m.Name))
 				}
@@ -89,13 +76,12 @@ func UnscopedLogins(r Records) map[string][]string {
 	return found
 }
 
-// mayBind reports whether some claims could turn b.BindName into name.
-func (b *BindingRule) mayBind(name string) bool {
-	start, rest, templated := strings.Cut(b.BindName, "${")
-	return name == b.BindName || (templated && strings.HasPrefix(name, start) && strings.HasSuffix(name, rest[strings.LastIndex(rest, "}")+1:]))
+// anyPerSite reports whether one of the policies with the given IDs uses {site}.
+func anyPerSite(r Records, policies []string) bool {
+	return slices.ContainsFunc(policies, func(id string) bool { p, err := PolicyByID(r, id); return err == nil && p.PerSite })
 }
 
-// changedRecords shows records as they would be after a change. It serves only load and each, and omits revisions.
+// changedRecords shows records as they would be after a change. It changes only Settings, and omits revisions.
 type changedRecords struct {
 	Records
 	changes []command.SettingChange
@@ -182,7 +168,7 @@ func unboundToken(r Records, hash string) *Token {
 		return nil
 	}
 	policies, _ := policiesOf(r, t)
-	if t.PerSite || slices.ContainsFunc(policies, func(id string) bool { p, err := PolicyByID(r, id); return err == nil && p.PerSite }) {
+	if t.PerSite || anyPerSite(r, policies) {
 		return t
 	}
 	return nil
@@ -261,12 +247,11 @@ func firstGain(rules []Rule, was *Authorizer, next ...*Authorizer) (*Rule, Acces
 	return nil, None
 }
 
-// checkAllHolders checks the effect of a changed policy or role on tokens and future logins, until one has a hazard.
-func (w *review) checkAllHolders() {
-	all, _ := Tokens(w.before)
+// checkAllHolders checks the effect of the policy or role in the named setting on tokens and future logins, until one has a hazard.
+func (w *review) checkAllHolders(setting string) {
 	seen := map[string]bool{}
-	for _, t := range all {
-		if links := fmt.Sprint(t.Policies, t.Roles, t.needsSites()); !seen[links] && !(&Identity{Token: t}).Expired(w.resolver.Time()) {
+	for _, t := range w.holders(setting) {
+		if links := fmt.Sprint(t.Policies, t.Roles, t.needsSites()); !seen[links] {
 			seen[links] = true
 			if w.checkToken(t.Secret) {
 				return
@@ -293,25 +278,18 @@ func (w *review) checkLogins() {
 	}
 	var all []binding
 	before, after := map[audience]grants{}, map[audience]grants{}
-	named, rules := w.policiesByBindName(), map[string]*BindingRule{}
-	_ = each(w.before, spaceBindings, func(b *BindingRule) *Revisions { return &b.Revisions }, func(name string, b *BindingRule) {
-		rules[spaceBindings+name] = b
-	})
-	for setting, b := range rules {
+	rules, _ := BindingRules(w.before, "")
+	for _, b := range rules {
 		var next BindingRule // empty if the rule is deleted
-		_ = load(w.after, setting, &next, &next.Revisions)
-		to := audience{b.AuthMethod, b.Selector}
-		templated := strings.Contains(b.BindName, "${")
-		for name, ids := range named[b.BindType] {
-			if !b.mayBind(name) {
-				continue
-			}
+		_ = load(w.after, b.setting(), &next, &next.Revisions)
+		to, boundAfter := audience{b.AuthMethod, b.Selector}, next.boundPolicies(w.after)
+		for name, ids := range b.boundPolicies(w.before) {
 			if next.BindType != b.BindType || next.BindName != b.BindName {
-				ids.after = named[next.BindType][next.BindName].after
+				name = next.BindName
 			}
-			one := binding{to, w.grants(w.before, ids.before...), w.grants(w.after, ids.after...)}
+			one := binding{to, w.grants(w.before, ids...), w.grants(w.after, boundAfter[name]...)}
 			all = append(all, one)
-			if !templated {
+			if !strings.Contains(b.BindName, "${") {
 				before[to], after[to] = union(before[to], one.before), union(after[to], one.after)
 			}
 		}
@@ -322,31 +300,6 @@ func (w *review) checkLogins() {
 			return
 		}
 	}
-}
-
-// boundPolicies holds the IDs of the policies that a name in a binding rule stands for, before and after the change.
-type boundPolicies struct{ before, after []string }
-
-// policiesByBindName indexes the existing policies and roles by bind type and name. Renaming one unbinds it.
-func (w *review) policiesByBindName() map[string]map[string]boundPolicies {
-	named := map[string]map[string]boundPolicies{"policy": {}, "role": {}}
-	policies, _ := Policies(w.before)
-	for _, p := range policies {
-		ids := boundPolicies{before: []string{p.ID}}
-		if next, err := PolicyByID(w.after, p.ID); err == nil && next.Name == p.Name {
-			ids.after = ids.before
-		}
-		named["policy"][p.Name] = ids
-	}
-	roles, _ := Roles(w.before)
-	for _, role := range roles {
-		ids := boundPolicies{before: role.Policies}
-		if next, err := RoleByID(w.after, role.ID); err == nil && next.Name == role.Name {
-			ids.after = next.Policies
-		}
-		named["role"][role.Name] = ids
-	}
-	return named
 }
 
 func union(all ...grants) grants {
@@ -362,7 +315,7 @@ func union(all ...grants) grants {
 func (w *review) checkPolicy(id string) {
 	old, rules := w.grants(w.before, id)[id], w.grants(w.after, id)[id]
 	if _, err := PolicyByID(w.before, id); err == nil {
-		w.checkAllHolders()
+		w.checkAllHolders(spacePolicies + id)
 	}
 	for _, r := range rules {
 		prefix, _, hasStar := strings.Cut(r.Name, "*")
@@ -418,13 +371,7 @@ func (w *review) separatesBySelector(b *BindingRule) bool {
 
 // boundBy returns the grants of the policy or role that b names.
 func (w *review) boundBy(b *BindingRule) grants {
-	if p, err := PolicyByName(w.before, b.BindName); err == nil && b.BindType == "policy" {
-		return w.grants(w.before, p.ID)
-	}
-	if role, err := RoleByName(w.before, b.BindName); err == nil && b.BindType == "role" {
-		return w.grants(w.before, role.Policies...)
-	}
-	return nil
+	return w.grants(w.before, b.boundPolicies(w.before)[b.BindName]...)
 }
 
 // AnonymousManages reports whether a client without a token may manage ACLs.

@@ -38,6 +38,8 @@ const (
 	// nameIndexSuffix turns the prefix of a kind of record into the prefix of its index by name. It
 	// replaces the trailing slash, so that "acl/policy/" becomes "acl/policy-name/".
 	nameIndexSuffix = "-name/"
+	// hashedName precedes the hash that stands for a long name in that index. No valid name has it.
+	hashedName = "#"
 )
 
 // The IDs of the built-in policies and the anonymous token. They are the same as in Consul.
@@ -304,11 +306,11 @@ func Roles(r Records) (all []*Role, err error) {
 }
 
 // nameOf returns the setting that holds the ID of the policy or role with the given name. A name that
-// is too long for a setting is replaced by "#" and its hash, which is not a valid name itself.
+// is too long for a setting is replaced by hashedName and its hash.
 func nameOf(space, name string) string {
 	index := strings.TrimSuffix(space, "/") + nameIndexSuffix
 	if len(index)+len(name) > command.MaxSettingName {
-		return index + "#" + Hash(name)
+		return index + hashedName + Hash(name)
 	}
 	return index + name
 }

@@ -50,7 +50,7 @@ var (
 	})
 	EdgeIgnoresACLs = declare(Kind{
 		Code: "edge_ignores_acls", Severity: command.SeverityCritical, Area: "access", Alert: "HoldfastEdgeProblem", For: 10 * time.Minute,
-		Summary: "anyone can read the keys on this older edge, because it runs without --acl",
+		Summary: "anyone can read the keys on this edge, because it runs without --acl",
 		Remedy:  "upgrade the edge, or restart it with --acl",
 	})
 	AnonymousManagement = declare(Kind{
@@ -66,7 +66,7 @@ var (
 	PlaceholderLiteral = declare(Kind{
 		Code: "placeholder_literal", Severity: command.SeverityWarning, Area: "settings", Private: true,
 		Summary: "{site} is matched literally, so it does not separate the sites",
-		Remedy:  "finish any upgrade, then set each quota or ACL policy again, and replace each token; remove {site} from the selector of a binding rule",
+		Remedy:  "set each quota or ACL policy again, and replace each token; remove {site} from the selector of a binding rule",
 	})
 	PlaceholderMisused = declare(Kind{
 		Code: "placeholder_misused", Severity: command.SeverityWarning, Area: "settings",
@@ -75,7 +75,7 @@ var (
 	})
 	PlaceholderUnsupported = declare(Kind{
 		Code: "placeholder_unsupported", Severity: command.SeverityWarning, Area: "settings",
-		Summary: "edges or relays that run an older release reject the tokens and logins with {site} in their root prefix",
+		Summary: "some edges or relays reject the tokens and logins with {site} in their root prefix",
 		Remedy:  "upgrade them, or create a token for each of their sites",
 	})
 	AuthMethodUnscoped = declare(Kind{

@@ -150,7 +150,7 @@ var (
 	})
 	ACLsIgnored = declare(Kind{
 		Code: "acls_ignored", Severity: command.SeverityCritical, Area: "access",
-		Summary: "a node of an earlier version does not enforce the cluster's ACLs",
+		Summary: "a node does not enforce the cluster's ACLs",
 		Remedy:  "upgrade the node, or restart it with --acl",
 	})
 	ReplicationPaused = ofNode(Kind{
@@ -242,7 +242,7 @@ var (
 	LocksPaused = declare(Kind{
 		Code: "locks_paused", Severity: command.SeverityWarning, Area: "locks",
 		Summary: "locks are paused, because " + command.LockPauseReason,
-		Remedy:  "stop the earlier holders, and run holdfast operator lock-pause end; you can wait for a timed pause to end, unless the leader's log names sessions without a TTL: then run holdfast operator lock-pause indefinite first",
+		Remedy:  "stop the earlier holders, and run holdfast operator lock-pause end",
 	})
 	LocksWithheld = declare(Kind{
 		Code: "locks_withheld", Severity: command.SeverityWarning, Area: "locks", Private: true,

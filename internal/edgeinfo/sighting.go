@@ -14,8 +14,8 @@ type EdgeHost struct {
 	Address string `json:",omitempty"`
 	// Process is a random value that the edge generates when it starts.
 	Process string `json:",omitempty"`
-	// Level is the protocol version in the edge's greeting. Older relays do not pass it on.
-	Level uint32 `json:",omitempty"`
+	// Protocol is the protocol version in the edge's greeting. Older relays do not pass it on.
+	Protocol uint32 `json:"Level,omitempty"`
 }
 
 // EdgeConnection describes a link on which an edge has followed an upstream. Its times are ages in

@@ -29,7 +29,7 @@ func TestDetectClone_NeedsProof(t *testing.T) {
 		"a copy of an older version":          {link("a", "", 100, 50, true), link("b", "", 60, 0, true), true},
 	} {
 		for _, both := range [][]EdgeConnection{{test.a, test.b}, {test.b, test.a}} {
-			s := EdgeSighting{EdgeReport: command.EdgeReport{Applied: 7}, Connections: both}
+			s := EdgeSighting{Applied: 7, Connections: both}
 			s.DetectClone(time.Second)
 			if s.Cloned != test.cloned || (s.Applied == 0) != test.cloned {
 				t.Errorf("%s: %+v", name, s)

@@ -21,6 +21,7 @@ func (r *Renaming) Copy(v command.View, req command.CopyRequest) (p command.Plan
 	}
 
 	renamed := r.tally(&p)
+	renamed.publishes = !req.Recurse && !r.Move
 	var value []byte
 	add := func(rec command.Record) bool {
 		key := strings.Clone(rec.Key)

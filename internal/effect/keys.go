@@ -109,7 +109,11 @@ type bulk struct {
 	local, foreign, renamed, rerooted bool
 }
 
-// Bulk returns the effects of a change. The renaming is for its [Caller.Prefixes], or nil if those are equal.
+// ErrNeedsRenaming means that a change gives new names to keys of this cluster, so its effects depend on the rules for both.
+var ErrNeedsRenaming = errors.New("the change renames keys")
+
+// Bulk returns the effects of a change. The renaming is for its [Caller.Prefixes]. Reading it takes a search of all
+// policies, so it may be nil until Bulk has returned ErrNeedsRenaming.
 func (c Caller) Bulk(v command.View, change command.BulkChange, renaming *Renaming) (p command.Plan, err error) {
 	b := bulk{Caller: c, view: v, plan: &p}
 	from, to := c.Prefixes(change)
@@ -146,10 +150,12 @@ func (c Caller) Bulk(v command.View, change command.BulkChange, renaming *Renami
 			continue
 		}
 		b.expose(k.Key)
-		if renaming != nil {
+		if b.renamed {
 			name := strings.TrimPrefix(k.Key, change.Prefix)
 			if here, err := b.isFromHere(from + name); err != nil {
 				return p, err
+			} else if here && renaming == nil {
+				return command.Plan{}, ErrNeedsRenaming
 			} else if here && old.ModifyRevision == 0 {
 				renamed.add(name, created)
 			} else if here {

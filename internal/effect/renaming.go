@@ -22,7 +22,7 @@ type Renaming struct {
 	Move     bool
 	// Mirrors are the running mirrors that read from this cluster.
 	Mirrors []command.Job
-	// EdgeSite is the node's site if it is an edge, which knows only the rules for that site.
+	// EdgeSite is the node's site if it is an edge, which knows only the rules for that site until AddVerdicts.
 	EdgeSite string
 
 	sites     map[string]command.Subset
@@ -31,6 +31,8 @@ type Renaming struct {
 	// boundaries holds the names at which a rule begins on either side, and lengths has their sorted lengths.
 	boundaries map[string]bool
 	lengths    []int
+	// verdicts is nil unless a member has supplied the findings of an edge.
+	verdicts map[class][]command.Effect
 }
 
 // ReadRules completes the renaming from a view of the whole state.
@@ -75,7 +77,7 @@ func ReadSites(v command.View, edgeSite string) (map[string]command.Subset, erro
 }
 
 func (r *Renaming) readACLs(v command.View) (err error) {
-	if r.Token == nil {
+	if r.Token == nil && !r.Mode.Enforces() {
 		return nil
 	}
 	byDefault := acl.Deny
@@ -99,12 +101,16 @@ func (r *Renaming) addBoundaries(prefixes ...string) {
 	for _, prefix := range prefixes {
 		for _, side := range []string{r.From, r.To} {
 			if name, ok := strings.CutPrefix(prefix, side); ok {
-				r.boundaries[name] = true
-				if i, found := slices.BinarySearch(r.lengths, len(name)); !found {
-					r.lengths = slices.Insert(r.lengths, i, len(name))
-				}
+				r.addName(name)
 			}
 		}
+	}
+}
+
+func (r *Renaming) addName(name string) {
+	r.boundaries[name] = true
+	if i, found := slices.BinarySearch(r.lengths, len(name)); !found {
+		r.lengths = slices.Insert(r.lengths, i, len(name))
 	}
 }
 
@@ -159,6 +165,9 @@ type tally struct {
 	found    command.Plan // without the subjects
 	classes  map[class][]finding
 	subjects map[string]map[string]bool // by summary
+	// publishes is set for the copy of one key. Like a put, it states that the readers and sites of the new name get the
+	// value. It does not state that it bypasses a rule which excludes the key.
+	publishes bool
 }
 
 func (r *Renaming) tally(p *command.Plan) *tally {
@@ -188,8 +197,8 @@ func (c Caller) seesRules() bool {
 	return c.Token == nil || (c.Token.Root == "" && c.Token.May(acl.Read, acl.ACL, ""))
 }
 
-// someSites replaces the names of sites for a caller without a token.
-const someSites = "some sites"
+// These replace the names of sites and tokens for a caller that may not know them.
+const someSites, anotherClient = "some sites", "another client"
 
 func (c Caller) isAnonymous() bool { return c.Token != nil && c.Token.Accessor == acl.Anonymous }
 
@@ -210,9 +219,18 @@ func (t *tally) compare(key, copied string, entitled bool, target target) (findi
 		}
 	}
 
-	note(!t.isPublic(key) && t.isPublic(copied), published, "")
+	if t.publishes && target == created {
+		target = replaced // Sites get no finding for a replaced key.
+	}
+	note(!t.publishes && !t.isPublic(key) && t.isPublic(copied), published, "")
+	if t.verdicts != nil {
+		for _, f := range t.remoteFindings(key[len(t.From):], target) {
+			note(entitled, f, "")
+		}
+		return findings
+	}
 	if i := slices.IndexFunc(t.denied, func(d acl.DeniedReader) bool { return d.Gains(key, copied) }); i >= 0 {
-		reader := "another client"
+		reader := anotherClient
 		if t.seesRules() {
 			reader = t.denied[i].Name
 		}
@@ -241,15 +259,10 @@ func (t *tally) compare(key, copied string, entitled bool, target target) (findi
 	}
 	note(t.Move && t.journaled.Covers(key) && !t.journaled.Covers(copied), unjournaled, "")
 
-	if t.EdgeSite != "" && (t.Token != nil || !t.staysInPrefix(key, copied)) {
-		t.plan.Unchecked = "an edge does not know the rules for other tokens and sites"
+	if t.EdgeSite != "" {
+		t.plan.Unchecked = "the member that feeds this edge is too old to check the rules for other tokens and sites"
 	}
 	return findings
-}
-
-// staysInPrefix reports whether both keys are under the same prefix of the edge's site.
-func (r *Renaming) staysInPrefix(key, copied string) bool {
-	return slices.ContainsFunc(r.sites[r.EdgeSite], func(p string) bool { return strings.HasPrefix(key, p) && strings.HasPrefix(copied, p) })
 }
 
 // finish adds the effects to the plan.

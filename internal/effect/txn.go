@@ -38,8 +38,8 @@ func (c Caller) write(p *command.Plan, v command.View, op command.TxnOp, own map
 		if !own[old.Session] {
 			p.Note(command.EffectBreakLock, deletesHeld, op.Key)
 		}
-	case op.TTL != 0 || op.Verb == command.VerbSet || op.Verb == command.VerbCAS:
-		setTTL(p, &old, op.TTL)
+	case op.TTL == 0 && (op.Verb == command.VerbSet || op.Verb == command.VerbCAS): // An operation with a TTL states it.
+		setTTL(p, &old, 0)
 	}
 	return err
 }

@@ -13,14 +13,19 @@ import (
 )
 
 // OfCluster returns the conditions of all nodes and their links, as the node self with the status own sees them.
-// It includes symptoms. The facts may come from a node without a leader, or from an older one.
+// It includes symptoms. The facts may come from a node without a leader.
 func OfCluster(f Facts, self condition.Subject, own command.ReplicaStatus) []command.Condition {
 	list := append(OfNode(self, own), ofContact(f, self, own)...)
 	versions, joined := map[string][]string{}, map[string]bool{}
 	for _, site := range f.Sites {
 		for _, s := range site.Servers {
-			versions[s.Version], joined[s.Name] = append(versions[s.Version], s.Name), s.State != "unreachable"
-			if s.Name != self.Name || s.State == "unreachable" || s.Lag.Stalled > 0 {
+			versions[s.Version], joined[s.Name] = append(versions[s.Version], s.Name), s.State != command.ReplicaUnreachable
+			if s.Level > 0 && s.Level < command.MinProtocol {
+				refused := condition.NodeRefused.At(condition.Node(s.Name, site.Name), "%v", command.TooOld(s.Name, s.Level))
+				refused.Remedy = "upgrade the node, or remove it with holdfast operator remove-peer"
+				list, joined[s.Name] = append(list, refused), true
+			}
+			if s.Name != self.Name || s.State == command.ReplicaUnreachable || s.Lag.Stalled > 0 {
 				list = append(list, ofMember(f, condition.Node(s.Name, site.Name), s)...)
 			}
 		}
@@ -88,7 +93,7 @@ func ofContact(f Facts, self condition.Subject, own command.ReplicaStatus) []com
 		return nil
 	case len(f.Sites) == 0 && own.AppliedIndex == 0:
 		c = condition.NotJoined.At(self, "%s", reason)
-	case own.Status != "cut-off" && (own.Edge != nil || len(f.Sites) == 0 || f.knownLeader().Leader):
+	case own.Status != command.ReplicaCutOff && (own.Edge != nil || len(f.Sites) == 0 || f.knownLeader().Leader):
 		return nil
 	case own.Edge != nil:
 		if own.Edge.ConnectError != "" {
@@ -124,14 +129,15 @@ func lasting(c command.Condition, seconds float64) command.Condition {
 
 // ofMember returns the conditions of a member. The last report of a silent one is out of date, and is ignored.
 func ofMember(f Facts, at condition.Subject, s command.Server) []command.Condition {
-	if s.State == "unreachable" {
+	if s.State == command.ReplicaUnreachable {
 		kind, detail := condition.LearnerUnreachable, ""
 		if s.Disk.Down() {
 			detail = "; its disk had " + string(s.Disk)
 		}
 		if s.Voter {
 			kind = condition.VoterUnreachable
-			if voters, missing := f.countVoters(func(s command.Server) bool { return s.State == "unreachable" }); voters-len(missing) == voters/2+1 {
+			voters, missing := f.countVoters(func(s command.Server) bool { return s.State == command.ReplicaUnreachable })
+			if voters-len(missing) == voters/2+1 {
 				detail += "; one more failure stops writes"
 			}
 		}
@@ -139,7 +145,7 @@ func ofMember(f Facts, at condition.Subject, s command.Server) []command.Conditi
 		return []command.Condition{lasting(kind.At(at, "the leader cannot reach %s at %s%s", s.Name, s.Address, detail), silence.Seconds())}
 	}
 	list := OfNode(at, command.ReplicaStatus{Status: s.State, Disk: s.Disk, Problem: s.Problem, Health: s.Health, Staleness: int64(1000 * s.Lag.Seconds)})
-	if s.State == "diverged" {
+	if s.State == command.ReplicaDiverged {
 		list = append(list, condition.ReplicaDiverged.At(at, "%s", s.Degraded))
 	}
 	if s.Lag.Stalled > 0 {

@@ -2,7 +2,6 @@ package health
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -119,17 +118,11 @@ func (m *Monitor) evaluate(ctx context.Context, passive bool) command.Conditions
 		list = OfNode(self, own)
 	case leader.Name == me.Name:
 		list, result.Partial = m.asLeader(ctx, passive, f, self, own), false
-	case passive && own.Mode != "voter", own.Status == "cut-off" && own.Edge == nil:
+	case passive && own.Mode != "voter", own.Status == command.ReplicaCutOff && own.Edge == nil:
 		list = OfCluster(f, self, own)
-	case leader.Leader && leader.Level < command.LevelLockRules:
-		list, err = m.fromOlderNodes(ctx, passive, self, own)
 	default:
 		var theirs command.Conditions
-		if theirs, err = m.Ask(ctx, passive); errors.Is(err, command.ErrNotOnEdge) { // an older member feeds this edge
-			list, err = m.fromOlderNodes(ctx, passive, self, own)
-			list = condition.ForSite(list, me.Site)
-			break
-		} else if err != nil {
+		if theirs, err = m.Ask(ctx, passive); err != nil {
 			f.Sites, _, _ = m.Node.LocalSites() // the wait may have revealed the cause; err covers a failure
 			list = OfCluster(f, self, m.Node.ReplicaStatus())
 			break
@@ -152,15 +145,6 @@ func (m *Monitor) evaluate(ctx context.Context, passive bool) command.Conditions
 func explainsIsolation(c command.Condition, self condition.Subject) bool {
 	isOutage := slices.Contains(condition.Degraded.ExplainedBy, condition.KindOf(c)) && !condition.LinkFaulty.Is(c)
 	return condition.NoQuorum.Is(c) || (c.Site == self.Site && (isOutage || condition.Degraded.Is(c)))
-}
-
-// fromOlderNodes applies the rules to the facts of nodes that keep no list.
-func (m *Monitor) fromOlderNodes(ctx context.Context, passive bool, self condition.Subject, own command.ReplicaStatus) (_ []command.Condition, err error) {
-	var f Facts
-	if f.Sites, _, err = m.Node.Sites(ctx); err == nil {
-		f.Edges, err = m.surveyEdges(ctx, passive)
-	}
-	return OfCluster(f, self, own), err
 }
 
 // asLeader returns the conditions of all nodes and features.

@@ -24,7 +24,7 @@ type observedNode struct {
 func observe(name string) (*observedNode, *Monitor) {
 	n := &observedNode{name: name, askErr: command.ErrNoLeader, own: command.ReplicaStatus{Running: true, Mode: "learner"}}
 	for i, name := range []string{"n1", "n2", "n3", "far"} {
-		n.servers = append(n.servers, command.Server{Name: name, Leader: i == 0, Voter: i < 3, Level: command.Level})
+		n.servers = append(n.servers, command.Server{Name: name, Leader: i == 0, Voter: i < 3, Level: command.Protocol})
 	}
 	n.edges = []command.Edge{{Name: "e1", Site: "shop"}, {Name: "e2", Site: "shop"}}
 	return n, &Monitor{
@@ -92,10 +92,7 @@ func TestMonitor_ListsOneConditionForEachProblem(t *testing.T) {
 		{"n1", "", func(n *observedNode) { n.reject("far") }},
 		{"n1", "check_failed jobs", func(n *observedNode) { n.checkErr = command.ErrCorrupt }},
 		{"n2", "check_failed n2", func(*observedNode) {}},
-		{"n2", "voter_unreachable n3", func(n *observedNode) { n.servers[0].Level, n.servers[2].State = 8, down }},
-		{"e1", "voter_unreachable n3", func(n *observedNode) {
-			n.own.Edge, n.askErr, n.servers[2].State = &command.EdgeState{}, command.ErrNotOnEdge, down
-		}},
+		{"n1", "node_refused far", func(n *observedNode) { n.servers[3].Level, n.servers[3].State = 9, down }},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			n, m := observe(c.at)

@@ -46,19 +46,19 @@ func ofNodeReplica(self condition.Subject, s command.ReplicaStatus) (list []comm
 	if s.ClockProblem != "" {
 		list = append(list, condition.ClockWrong.At(self, "%s", s.ClockProblem))
 	}
-	if s.Refused != "" && s.Status != "level" { // a new node briefly rejects the leader
+	if s.Refused != "" && s.Status != command.ReplicaCaughtUp { // a new node briefly rejects the leader
 		list = append(list, condition.NodeRefused.At(self, "%s", s.Refused))
 	}
 	switch {
-	case s.Status == "fenced":
+	case s.Status == command.ReplicaFenced:
 		list = append(list, condition.FencedNode.At(self, "another site has become the home site"))
 	case s.Diverged > 0:
 		list = append(list, condition.ReplicaDiverged.At(self, "it differs at revision %d", s.Diverged))
 	case len(s.Damaged) > 0:
 		list = append(list, condition.ReplicaCorrupt.At(self, "it has %s", units.Plural(len(s.Damaged), "corrupt range")))
-	case s.Status == "paused":
+	case s.Status == command.ReplicaPaused:
 		list = append(list, condition.ReplicationPaused.At(self, "an operator has paused it"))
-	case s.Status == "cut-off", s.Mode == string(command.RoleEdge): // an edge's upstream judges its staleness
+	case s.Status == command.ReplicaCutOff, s.Mode == string(command.RoleEdge): // an edge's upstream judges its staleness
 	case s.Staleness > maxReplicaAge.Milliseconds():
 		list = append(list, condition.ReplicaStale.At(self, "it may be more than %v behind the leader", maxReplicaAge))
 	case s.Degraded != "":

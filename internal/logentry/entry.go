@@ -19,7 +19,7 @@ import (
 const (
 	entryVersion = 2 // no older version was ever released
 	entryHeader  = 1 + 8 + 8 + 8
-	// fleetsEntryVersion replaces entryVersion in an entry with a command of command.LevelFleets. The layout
+	// fleetsEntryVersion replaces entryVersion in an entry with a command of command.ProtocolFleets. The layout
 	// is the same.
 	fleetsEntryVersion = 3
 )
@@ -58,11 +58,11 @@ func NewEntry(size int) []byte {
 	return b
 }
 
-// RequireLevel makes an encoded entry undecodable for versions below the given protocol version. Only
-// command.LevelFleets needs this. Its settings look like any other, so a member that was downgraded with such
+// RequireProtocol makes an encoded entry undecodable for versions below the given protocol version. Only
+// command.ProtocolFleets needs this. Its settings look like any other, so a member that was downgraded with such
 // an entry in its log would apply the entry and misread them.
-func RequireLevel(entry []byte, level uint32) {
-	if level >= command.LevelFleets {
+func RequireProtocol(entry []byte, protocol uint32) {
+	if protocol >= command.ProtocolFleets {
 		entry[0] = fleetsEntryVersion
 	}
 }

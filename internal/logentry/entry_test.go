@@ -6,7 +6,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-func TestRequireLevel_ChangesTheVersionOnlyOfEntriesWithFleetSettings(t *testing.T) {
+func TestRequireProtocol_ChangesTheVersionOnlyOfEntriesWithFleetSettings(t *testing.T) {
 	for _, c := range []struct {
 		command command.Command
 		want    byte
@@ -18,7 +18,7 @@ func TestRequireLevel_ChangesTheVersionOnlyOfEntriesWithFleetSettings(t *testing
 		{&command.SettingsChange{Changes: []command.SettingChange{{Name: command.SettingsOfUses + "x"}, {Name: command.SettingsOfSecrets + "x", Value: []byte(`{"PerSite":true}`)}}}, 3},
 	} {
 		entry := command.Append(NewEntry(0), c.command)
-		RequireLevel(entry, command.TraitsOf(c.command).Level)
+		RequireProtocol(entry, command.TraitsOf(c.command).Protocol)
 		if _, err := DecodeEntry(entry); err != nil || entry[0] != c.want {
 			t.Errorf("%+v: version %d, want %d (error: %v)", c.command, entry[0], c.want, err)
 		}

@@ -3,13 +3,13 @@ package peerproto
 import "time"
 
 // PeerSeen records the highest start count and log index that a node has observed of a peer, in
-// order to detect that the peer's disk was rolled back. A rollback has happened if the peer reports
+// order to detect that the peer's disk was reverted. A disk revert has happened if the peer reports
 // a lower Starts or LastIndex, or the same Starts with a different Incarnation.
 type PeerSeen struct {
 	Starts      uint64 `json:"starts"`
 	Incarnation string `json:"incarnation,omitempty"` // identifies the process of that start
 	LastIndex   uint64 `json:"last_index"`            // highest committed index the peer was seen to hold
-	// WentBack describes how a rollback of the peer's disk was detected, and is empty if none was.
+	// WentBack describes how a revert of the peer's disk was detected, and is empty if none was.
 	// A disk that was rolled back is rejected permanently, even after further restarts.
 	WentBack string `json:"went_back,omitempty"`
 }

@@ -67,19 +67,19 @@ type Group struct {
 
 // Write is a command to be added to the log.
 type Write struct {
-	Term    uint64 // the term for which the write is valid; 0 means any
-	ID      command.ID
-	Encoded []byte          // the encoded command, including its ID
-	Level   uint32          // the protocol version that all members need, or 0
-	Grows   bool            // the write may increase the size of the data
-	Adds    bool            // the write may use disk space
-	Deletes bool            // the write may delete keys
-	Space   uint64          // disk space that its deletes take, as far as Encoded does not show it
-	Ends    string          // the session that the write destroys, if any
-	Once    string          // the idempotency key, if any
-	Command command.Command // the command, without its idempotency key; may be nil for the leader's own writes
-	Author  *command.Author // the verified author, if any
-	Trees   command.Command // the part of the write that reads or deletes whole prefixes
+	Term     uint64 // the term for which the write is valid; 0 means any
+	ID       command.ID
+	Encoded  []byte          // the encoded command, including its ID
+	Protocol uint32          // the protocol version that all members need, or 0
+	Grows    bool            // the write may increase the size of the data
+	Adds     bool            // the write may use disk space
+	Deletes  bool            // the write may delete keys
+	Space    uint64          // disk space that its deletes take, as far as Encoded does not show it
+	Ends     string          // the session that the write destroys, if any
+	Once     string          // the idempotency key, if any
+	Command  command.Command // the command, without its idempotency key; may be nil for the leader's own writes
+	Author   *command.Author // the verified author, if any
+	Trees    command.Command // the part of the write that reads or deletes whole prefixes
 	// Expires is the time at which the write is dropped if it is still queued. If it is zero, only
 	// the context limits the wait.
 	Expires time.Time
@@ -285,7 +285,7 @@ func (g *Group) commit(term uint64, writes []*proposal) ([]command.Result, error
 	entry := logentry.NewEntry(size)
 	for _, p := range writes {
 		entry = logentry.AppendEncoded(entry, p.Encoded)
-		logentry.RequireLevel(entry, p.Level)
+		logentry.RequireProtocol(entry, p.Protocol)
 	}
 	stamp, wall := g.cfg.Stamp()
 	logentry.SetTime(entry, stamp, wall)

@@ -76,7 +76,7 @@ func writers(t *testing.T, c *contended, clients int, point time.Duration, seed 
 func TestPacer_BatchesClientsThatWriteBackToBack(t *testing.T) {
 	for _, share := range []float64{1, 0.1, 0} {
 		for seed := range seed.Series(3) {
-			c := &contended{fakeApply: fakeApply{takes: 2 * time.Millisecond}, share: share}
+			c := &contended{takes: 2 * time.Millisecond, share: share}
 			size, latency := writers(t, c, 16, 100*time.Microsecond, seed)
 			// If entries do not slow each other down, small entries may be just as good, so only
 			// the latency is checked.

@@ -119,7 +119,7 @@ func (p *File) verifyFreelist(used map[uint64]bool) error {
 // verifyTree checks the bucket whose root page has depth pages above it. Each page must be used only
 // once, and its keys must ascend within the range that its parent gives it.
 func (p *File) verifyTree(root uint64, used map[uint64]bool, depth int) error {
-	path := Path{Tree: Tree{Source: p, Root: root}}
+	path := Path{Source: p, Root: root}
 	return path.Walk(func(n *Node) error {
 		id, above := ByteOrder.Uint64(n.Page), path.Levels[:len(path.Levels)-1]
 		for i := range Span(n.Page) {

@@ -68,7 +68,7 @@ type Identity struct {
 	// Outdated is the reason why the directory no longer belongs to a member, or nil if it still
 	// does.
 	Outdated *nodestatus.Outdated `json:"outdated,omitempty"`
-	// Predecessor is recorded by a strict voter, and cleared when it starts without that setting.
+	// Predecessor is recorded by a voter, and cleared when it starts with --strict=false.
 	Predecessor nodestatus.Predecessor `json:"predecessor,omitzero"`
 	// Emptied is set while Empty removes the directory's contents. By then, any changes that the
 	// cluster never saw have been saved to a file by store.State.SetAside.

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-// The kinds of an encoded change. Edges below command.LevelExpiry do not know changeExpiring.
+// The kinds of an encoded change. Edges below command.ProtocolExpiry do not know changeExpiring.
 const (
 	changePut byte = iota
 	changeDelete

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Loss describes the changes that a replica has and its upstream's history lacks, as after a rollback
+// Loss describes the changes that a replica has and its upstream's history lacks, as after a disk revert
 // of the home site. An edge has no lineages of earlier revisions, so it finds them by comparing keys.
 type Loss struct {
 	// Proven is set if the two histories contradict each other. Otherwise the replica may merely be behind.

@@ -67,10 +67,8 @@ type snapshot struct {
 // newSnapshot returns the snapshot of a commit. It takes over one reference to rd.
 func newSnapshot(rd *reader, m meta, catalog *Catalog, decoded *decodedCatalog) *snapshot {
 	return &snapshot{
-		State: State{
-			Head: m.head, Held: m.held, Catalog: catalog, Generation: m.generation,
-			served: m.held.Intersect(decoded.subset), decoded: decoded,
-		},
+		Head: m.head, Held: m.held, Catalog: catalog, Generation: m.generation,
+		served: m.held.Intersect(decoded.subset), decoded: decoded,
 		meta: m, reader: rd, replaced: make(chan struct{}),
 	}
 }

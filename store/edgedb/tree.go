@@ -112,7 +112,7 @@ func (t *tree) Corrupt(uint64, string) error { return errPage }
 
 // path returns an empty path in the bucket.
 func (t *tree) path() boltfile.Path {
-	return boltfile.Path{Tree: boltfile.Tree{Source: t, Root: t.root, Trusted: true}, Levels: make([]boltfile.Node, 0, 4)}
+	return boltfile.Path{Source: t, Root: t.root, Trusted: true, Levels: make([]boltfile.Node, 0, 4)}
 }
 
 // lastCommit returns the newer of the two meta pages, and an error unless both are valid.

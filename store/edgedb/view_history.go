@@ -12,7 +12,7 @@ func (v *View) OldestRevision() uint64 { return v.s.Head.Oldest }
 // Restored returns the revision of the last restore from a snapshot file, or 0 if there was none.
 func (v *View) Restored() uint64 { return v.s.Head.Restored }
 
-// Advanced returns the revision that followed the last jump past a rollback, or 0 if there was none.
+// Advanced returns the revision that followed the last jump past a disk revert, or 0 if there was none.
 func (v *View) Advanced() uint64 { return v.s.epochs().Advanced() }
 
 // Given returns command.ErrCompacted if rev lies in a gap between epochs that the replica has passed.

@@ -17,6 +17,7 @@ import (
 	"math"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -184,6 +185,7 @@ type logStore struct {
 	// reads more entries than the transport puts into one message, and then reads the rest again
 	// for the next message.
 	readCache recentEntries
+	verified  atomic.Pointer[verification] // of the last large entry that was read from a cache
 	disk      *disk.Disk
 	log       hclog.Logger
 	// stored is the function set by Logs.SetDurableIndexFunc, or nil.
@@ -258,7 +260,7 @@ func (s *logStore) GetLog(index uint64, log *raft.Log) error {
 }
 
 func (s *logStore) read(index uint64, log *raft.Log) error {
-	if (s.recent.get(index, log) || s.readCache.get(index, log)) && logentry.CheckSeal(log.Data, log.Extensions) == nil {
+	if (s.recent.get(index, log) || s.readCache.get(index, log)) && s.isIntact(log) {
 		return nil
 	}
 	done := s.disk.Begin("read the Raft log", disk.Background) // an entry may be large
@@ -279,6 +281,29 @@ func (s *logStore) read(index uint64, log *raft.Log) error {
 		return err
 	}
 	return fmt.Errorf("read entry %d of the %s log: %w", index, s.kind, err)
+}
+
+// largeEntry is the size at which a cached entry is verified at most once a second.
+const largeEntry = 1 << 20
+
+// verification records when an entry was last found intact.
+type verification struct {
+	index uint64
+	at    time.Time
+}
+
+// isIntact verifies a cached entry. An idle leader reads its last entry for each follower in every commit interval, only
+// for its term, so a large one would keep a CPU busy. The follower that receives an entry verifies it too.
+func (s *logStore) isIntact(log *raft.Log) bool {
+	large := len(log.Data) >= largeEntry
+	if last := s.verified.Load(); large && last != nil && last.index == log.Index && time.Since(last.at) < time.Second {
+		return true
+	}
+	intact := logentry.CheckSeal(log.Data, log.Extensions) == nil
+	if large && intact {
+		s.verified.Store(&verification{log.Index, time.Now()})
+	}
+	return intact
 }
 
 // StoreLog implements raft.LogStore.

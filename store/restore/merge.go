@@ -88,7 +88,6 @@ type restoredTotals struct {
 	hasTokens bool
 	encrypted bool // the file's cluster had an encrypted backup
 	sessions  snapfile.Sessions
-	locks     PastLocks
 	required  []byte // the value of the file's command.SettingRequiredJournals, or nil
 	uses      map[string]bool
 	aclMode   []byte // the value of the file's command.SettingACLMode, or nil
@@ -99,7 +98,6 @@ type restoredTotals struct {
 
 func (k *restoredTotals) add(at schema.Position, rec *command.Record) error {
 	k.sessions.Observe(rec)
-	k.locks.Observe(rec)
 	switch {
 	case rec.Key == schema.RequiredJournalsKey:
 		k.changed, k.required = true, slices.Clone(rec.Value)
@@ -139,8 +137,6 @@ type State interface {
 	View() (TimedView, error)
 	Scratch() (disk.Scratch, error)
 	Members() []command.Member
-	// Level returns the lowest protocol version that any member supports.
-	Level() uint32
 	// HasLost reports whether a file is from a timeline that the cluster has lost.
 	HasLost(file *snapfile.Info) bool
 	// CheckPrefixRestore applies snapfile.Info.CheckRestore to the state.
@@ -162,15 +158,6 @@ func Merge(
 		if err := checkFullRestore(s, &a.info); err != nil {
 			return err
 		}
-		if level := s.Level(); a.info.Format == snapfile.ExpiryFormat && level < command.LevelExpiry {
-			return command.ErrCommandLevel.With("the snapshot file has keys with a TTL, which require protocol version %d, but a member supports only version %d",
-				command.LevelExpiry, level)
-		}
-		// The totals reveal such settings also in a file that an older build has made from a journal.
-		if level := s.Level(); max(a.info.Format, a.totals.Info.Format) == snapfile.FleetsFormat && level < command.LevelFleets {
-			return command.ErrCommandLevel.With("the snapshot file has settings for many sites, such as site labels or {site}, which require protocol version %d, but a member supports only version %d",
-				command.LevelFleets, level)
-		}
 
 		p, err := preserve(s)
 		if err != nil {
@@ -183,13 +170,11 @@ func Merge(
 
 		ahead := a.info.Cluster != p.cluster || a.info.Reached() > p.revision // no jump has passed the file's history
 		foreign := ahead || s.HasLost(&a.info)
-		if s.Level() >= command.LevelFleets { // an older leader would leave the pause for a later one to start
-			if ahead && a.info.Cluster == p.cluster { // the current sessions may have acquired locks in the lost history
-				p.pause.ExpireThrough = p.revision
-			}
-			p.addLockPause(&a.totals, foreign)
-			p.jumps = ahead
+		if ahead && a.info.Cluster == p.cluster { // the current sessions may have acquired locks in the lost history
+			p.pause.ExpireThrough = p.revision
 		}
+		p.addLockPause(foreign)
+		p.jumps = ahead
 		if foreign {
 			if err := p.addRequiredJournals(a.totals.required); err != nil {
 				return err

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/recovery"
 	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
@@ -41,8 +40,6 @@ type Target struct {
 	Succeed bool
 	// AfterEpoch is the latest epoch that a surviving node is known to have reached, or 0. A successor begins a later one.
 	AfterEpoch uint64
-	// PauseLocks keeps all locks paused until an operator ends the pause.
-	PauseLocks bool
 	// Check, if set, is called once the source has been read. Its error cancels the restore.
 	Check func(snapfile.Info) error
 	// Progress, if set, is called regularly with the totals so far.
@@ -66,10 +63,8 @@ type RestoredDir struct {
 	Recipients []string `json:",omitempty"`
 	// Ephemeral is the number of keys that were left out because they end with their session.
 	Ephemeral uint64 `json:",omitempty"`
-	// LockPause is how long the new cluster grants no locks; see command.LockPause.
+	// LockPause is command.IndefinitePause, because the new cluster grants no locks until an operator ends the pause.
 	LockPause time.Duration `json:",omitempty"`
-	// LocksWithheld is set if some locks stay paused after that, because their holders had no TTL.
-	LocksWithheld bool `json:",omitempty"`
 	// Required lists the prefixes under which writes fail until the new cluster has their journals.
 	Required []command.JournalRequirement `json:",omitempty"`
 }
@@ -88,7 +83,6 @@ type Rebuild struct {
 	last schema.Position // of the last record that was put
 
 	sessions snapfile.Sessions
-	locks    PastLocks
 	hasMode  bool // the source has recorded an ACL mode
 }
 
@@ -100,7 +94,7 @@ func NewRebuild(ctx context.Context, to Target, from Source) *Rebuild {
 	id.ClusterID, id.Epoch = hex.EncodeToString(cluster[:]), 1
 	d := &Rebuild{
 		Identity: id, ctx: ctx, to: to, from: from,
-		Voter: command.Member{ID: id.ID, Name: id.Name, Site: id.Site, Role: command.RoleVoter, Level: command.Level},
+		Voter: command.Member{ID: id.ID, Name: id.Name, Site: id.Site, Role: command.RoleVoter, Level: command.Protocol},
 	}
 	d.Result.NewCluster = command.Cluster{ID: id.ClusterID, HomeSite: id.Site, Epoch: id.Epoch}
 	return d
@@ -147,15 +141,12 @@ func (d *Rebuild) CopyRecords(scratch string, put func(schema.Position, *command
 		r.Mirrored = info.Mirrored
 	}
 
-	d.locks.inherit(info.Locks)
-	pause := d.locks.Pause
-	recovery.PauseFor(recovery.Evidence{Strict: d.to.PauseLocks}).AddTo(&pause) // even without sessions, because the first ones may have been lost
 	if err != nil {
 		return err
 	}
-	r.LocksWithheld = len(pause.Keys) > 0
-	r.LockPause, pause.Cluster, pause.Until = pause.Length, r.NewCluster.ID, d.Origin.Stamp+command.Stamp(pause.Length)
-	pause.Jumped = d.Origin.Stamp
+	pause := command.LockPause{Cluster: r.NewCluster.ID, Jumped: d.Origin.Stamp}
+	pause.WithholdAll() // even without sessions, because the first ones may have been lost
+	r.LockPause = pause.Length
 
 	if r.HasTokens && !d.hasMode {
 		if err := d.appendRecord(command.Record{Key: aclModeKey, Value: unrecordedACLMode(), CreateRevision: 1}); err != nil {
@@ -183,7 +174,6 @@ func (d *Rebuild) record(at schema.Position, rec *command.Record) error {
 
 	r := &d.Result
 	d.hasMode = d.hasMode || rec.Key == aclModeKey
-	d.locks.Observe(rec)
 	snapfile.NoteMirrored(rec, &r.Mirrored)
 	d.sessions.Observe(rec)
 	if d.sessions.IsEphemeral(rec) {

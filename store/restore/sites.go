@@ -2,7 +2,6 @@ package restore
 
 import (
 	"encoding/json"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -93,25 +92,13 @@ func (p *preservedState) addSiteSettings(records []command.Record, members []com
 		return err
 	}
 
-	added, level, what := map[string]string{}, uint32(command.LevelSites), "lockouts, join token records or site policies"
+	added := map[string]string{}
 	for _, name := range names {
 		if !hasMembersName(members, name, inSnapshot[name]) {
 			added[name] = inSnapshot[name]
 		}
-		switch needed := command.RulesOfSetting(name).Level([]byte(added[name])); {
-		case needed >= command.LevelFleets:
-			level, what = max(level, needed), "site labels, or site policies with labels or a history limit"
-		case level < command.LevelEdges && needed == command.LevelEdges:
-			level, what = command.LevelEdges, "edges or site policies with prefixes"
-		}
 	}
 
-	for _, m := range members {
-		if m.Level < level {
-			return fmt.Errorf("the snapshot file has %s: %w", what,
-				command.ErrCommandLevel.With("%s runs version %s, which would ignore them", m.Name, m.Version))
-		}
-	}
 	if err := checkAddedSubsets(present, added, p.home, members); err != nil {
 		return err
 	}

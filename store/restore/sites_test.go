@@ -43,26 +43,20 @@ func TestAddSiteSettings_RespectsEdgesAndSubsets(t *testing.T) {
 	for what, c := range map[string]struct {
 		present    records
 		inSnapshot command.Record
-		old        bool // a member is below command.LevelEdges
 		added      bool
 		err        error
 	}{
 		"an unknown edge":              {inSnapshot: edge("a"), added: true},
-		"an edge and an old member":    {inSnapshot: edge("a"), old: true, err: command.ErrCommandLevel},
 		"an edge with a member's name": {inSnapshot: edge("e1")},
 		"a removed edge":               {present: records{settingRecord(command.SettingsOfEdges+"a", command.EdgeRecord{Name: "a"})}, inSnapshot: edge("a")},
 		"a locked-out edge":            {present: lockout("shop/a"), inSnapshot: edge("a")},
 		"a locked-out site":            {present: lockout("shop"), inSnapshot: edge("a")},
 		"a subset":                     {inSnapshot: subset("shop"), added: true},
-		"a subset and an old member":   {inSnapshot: subset("shop"), old: true, err: command.ErrCommandLevel},
 		"a subset for members":         {inSnapshot: subset("*"), err: command.ErrSnapshotFile},
 		"a subset for exempt members":  {present: records{policy(command.SitePolicy{Site: "east", Unrestricted: true})}, inSnapshot: subset("*"), added: true},
 		"all keys instead of a subset": {present: records{subset("shop-*")}, inSnapshot: policy(command.SitePolicy{Site: "shop-1", ReadOnly: true}), err: command.ErrSnapshotFile},
 	} {
-		members := []command.Member{{Name: "n1", Site: "home", Level: command.LevelEdges}, {Name: "e1", Site: "east", Level: command.LevelEdges}}
-		if c.old {
-			members[1].Level--
-		}
+		members := []command.Member{{Name: "n1", Site: "home"}, {Name: "e1", Site: "east"}}
 		p := preservedState{home: "home", records: slices.Clone(c.present)}
 		err := p.addSiteSettings(records{c.inSnapshot}, members)
 		if added := len(p.records) > len(c.present); added != c.added || !errors.Is(err, c.err) {
@@ -132,7 +126,7 @@ func TestAddedSiteSettings_NeverOverridesARestriction(t *testing.T) {
 	}
 }
 
-func TestAddSiteSettings_KeepsPresentRecordsAndNeedsCurrentMembers(t *testing.T) {
+func TestAddSiteSettings_KeepsPresentRecords(t *testing.T) {
 	record := func(name, value string) command.Record {
 		return command.Record{Key: schema.SpaceSettings + name, Value: []byte(value)}
 	}
@@ -140,10 +134,7 @@ func TestAddSiteSettings_KeepsPresentRecordsAndNeedsCurrentMembers(t *testing.T)
 		record(command.SettingsOfLockouts+"east", "old"), record(command.SettingsOfLockouts+"west", "added"), record(command.SettingProofsRequired, "true"),
 	}
 	p := preservedState{records: []command.Record{record(command.SettingsOfLockouts+"east", "present")}}
-	if err := p.addSiteSettings(inSnapshot, []command.Member{{Level: command.LevelSites - 1}}); !errors.Is(err, command.ErrCommandLevel) {
-		t.Errorf("with an old member: %v", err)
-	}
-	err := p.addSiteSettings(inSnapshot, []command.Member{{Level: command.LevelSites}})
+	err := p.addSiteSettings(inSnapshot, nil)
 	var got []string
 	for _, rec := range p.records {
 		got = append(got, string(rec.Value))

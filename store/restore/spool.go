@@ -55,6 +55,5 @@ func spoolUpload(ctx context.Context, s State, r io.Reader, use func(*spooledSna
 		return err
 	}
 	sum.Sum(a.sum[:0])
-	a.totals.locks.inherit(a.info.Locks)
 	return use(a)
 }

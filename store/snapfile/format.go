@@ -41,7 +41,7 @@ const (
 	Format = 1
 	// ExpiryFormat is the format of a file in which any record has a TTL.
 	ExpiryFormat = 2
-	// FleetsFormat is the format of a file with a setting that requires command.LevelFleets.
+	// FleetsFormat is the format of a file with a setting that requires command.ProtocolFleets.
 	// Its records may also have a TTL.
 	FleetsFormat = 3
 )

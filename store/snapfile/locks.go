@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/recovery"
 )
 
 // maxNamedHolders limits the size of a snapshot file's header.
@@ -19,8 +18,7 @@ type SourceLocks struct {
 	Reached uint64 `json:",omitempty"`
 	// Holders lists the locks that have outlasted their keys, and those that were held at the source's end.
 	Holders []command.WitnessedLock `json:",omitempty"`
-	// Pause covers the holders that are not listed. Its Extension is set if they may hold any lock, as opposed
-	// to a Length that is a mere precaution. Its Keys never end.
+	// Pause covers the holders that are not listed. Its Extension is set if they may hold any lock. Its Keys never end.
 	Pause command.LockPause `json:",omitzero"`
 	// Elsewhere names, by prefix, the journals that may have acknowledged writes which the source, another journal, lacks.
 	Elsewhere map[string][]string `json:"-"`
@@ -40,21 +38,20 @@ func (s *SourceLocks) Add(holders ...command.WitnessedLock) {
 	n := min(len(holders), max(maxNamedHolders-len(s.Holders), 0))
 	s.Holders = append(s.Holders, holders[:n]...)
 	if n < len(holders) {
-		recovery.PauseFor(recovery.Evidence{Holders: holders[n:]}).AddTo(&s.Pause)
-		s.Pause.Extension = s.Pause.Length
+		s.Doubt()
 	}
 }
 
 // AddPause records the part of the source's own pause that remains at its cluster time now. A timed pause of some
 // keys becomes one of all keys, because another cluster's time cannot express its end.
 func (s *SourceLocks) AddPause(p command.LockPause, now command.Stamp) {
-	left := p.Left(now)                 // Inherit keeps an indefinite pause
-	if left > 0 && len(p.Awaited) > 0 { // those journals will never report to the new cluster
-		left = recovery.PauseFor(recovery.Evidence{Longest: left, Incomplete: true}).Length
-	}
+	left := p.Left(now) // Inherit keeps an indefinite pause
 	s.Pause.Inherit(p)
 	s.Pause.Length, s.Pause.Extension = max(s.Pause.Length, left), max(s.Pause.Extension, left)
 }
+
+// Doubt records that any lock may have a holder that s does not name.
+func (s *SourceLocks) Doubt() { s.AddPause(command.LockPause{Length: command.MaxLockPause}, 0) }
 
 // InDoubt reports whether any lock may have a holder that s does not name.
 func (s *SourceLocks) InDoubt() bool { return s.Pause.Extension > 0 }
@@ -82,7 +79,7 @@ func (s *SourceLocks) Under(prefix string) SourceLocks {
 		}
 	}
 	if inDoubt {
-		under.AddPause(command.LockPause{Length: recovery.PauseFor(recovery.Evidence{Incomplete: true}).Length}, 0)
+		under.Doubt()
 	}
 	return under
 }

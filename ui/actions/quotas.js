@@ -12,11 +12,8 @@ const noun = "quota";
 
 const load = async ({ Prefix }, signal) => (await get("quotas", consistent, signal)).find((quota) => quota.Prefix === Prefix && !quota.From);
 
-/** change writes a quota with a check-and-set, or without one while a member is too old for it. */
-function change(method, prefix, cas, options) {
-  const attempt = (query) => send(method, path("quotas", prefix), { ...options, query });
-  return attempt({ cas }).catch((error) => (error.code === "command_level" ? attempt({}) : Promise.reject(error)));
-}
+/** change writes a quota with a check-and-set. */
+const change = (method, prefix, cas, options) => send(method, path("quotas", prefix), { ...options, query: { cas } });
 
 /** editQuota edits a quota, or creates one if none is given. A new one starts with the values of `like`. */
 export function editQuota(existing, like) {

@@ -6,9 +6,15 @@ import { difference } from "../kit/diff.js";
 import { h } from "../kit/dom.js";
 import { author, moment } from "../kit/format.js";
 import { notice, toast } from "../kit/parts.js";
+import { typeOf } from "../kit/types.js";
 import { readValue } from "../kit/value.js";
 
 const lockWarning = (record) => record?.Session && notice("warn", "This key is locked by a session.", "Saving changes the value while the session still holds the lock.");
+
+function typeWarning(base, flags, bytes) {
+  const [before, after] = [base && typeOf(base.Flags, fromBase64(base.Value)), typeOf(flags ?? base?.Flags, bytes) ?? "string"];
+  return before && before !== after && notice("warn", `The type changes from ${before} to ${after}.`);
+}
 
 /**
  * save writes bytes to key with a check-and-set against base, which is the record that the user has seen, or null for
@@ -32,6 +38,7 @@ export async function save({ key, base, bytes, flags, ttl, warning, reason }) {
     content: [
       warning,
       lockWarning(base),
+      typeWarning(base, flags, bytes),
       !base && ttl && h("p", `The key will expire after ${ttl}.`),
       base?.TTL && h("p", `Saving restarts the key's time to live of ${base.TTL}.`),
       flags && flags !== (base?.Flags ?? "0") && h("p", `The flags will be set to ${flags}.`),

@@ -1,6 +1,6 @@
 // A live feed of the changes under a folder, newest first.
 
-import { lines, parse, path, request } from "../kit/api.js";
+import { indexOf, lines, parse, path, read, request } from "../kit/api.js";
 import { fill, h, pause, render } from "../kit/dom.js";
 import { author, moment, name, number } from "../kit/format.js";
 import { askToLogIn, badge, button, empty, failure, form, heading, input, linkButton, select, table } from "../kit/parts.js";
@@ -9,7 +9,8 @@ import { held, isOld, on, pulse, readable, sightOf, state } from "../kit/state.j
 import { glimpse } from "../kit/value.js";
 
 const kept = 200; // the maximum number of rows
-const ofOneRevision = 20; // the maximum rows per revision; the rest of a large delete or import is not fetched
+const ofOneRevision = 20; // the maximum rows per revision
+const maxDropped = 1000; // the number of further changes in a revision that cost about as much as a new stream
 const usualReach = 200; // how many revisions back the feed starts by default
 const drawEvery = 250;
 
@@ -46,6 +47,8 @@ export default async function showChanges({ root, key: prefix, query, signal }) 
   let from = Math.max(1, state.revision - reach + 1);
   let [rows, place, stream, trouble, timer] = [[], null, null, null, null];
   let [paused, replaying, atOldest] = [false, false, from === 1];
+  let dropped = 0; // the changes dropped from one revision; once it reaches maxDropped, all large revisions are skipped
+  let last = 0; // the latest result of lastRevision
 
   /** status calls the feed live only while the node's replica is current. */
   function status() {
@@ -66,7 +69,8 @@ export default async function showChanges({ root, key: prefix, query, signal }) 
       !atOldest && rows.length < kept && linkButton("Show older changes", link("changes", prefix, { ...query, reach: reach * 10 })),
       button(paused ? "Resume" : "Pause", switchPause)));
     render(list, trouble && failure(trouble), rows.length === 0 ? !trouble && nothing() :
-      table("Changes", [["Time", "tight"], ["Change", "tight"], ["Key", "named"], ["Value", "clipped"], ["Author", "aside"], ["Reason", "aside"], ["Revision", "figure"]], rows.map(cells)));
+      table("Changes", [["Time", "tight"], ["Change", "tight"], ["Key", "named"], ["Value", "clipped"], ["Author", "aside.brief"],
+        rows.some((c) => c.Author?.Reason) && ["Reason", "aside.clipped.half"], ["Revision", "figure"]], rows.map(cells)));
   }
 
   /** follow reads one stream. It returns early if the next stream has to start at a different position. */
@@ -86,23 +90,34 @@ export default async function showChanges({ root, key: prefix, query, signal }) 
       if (event === "compacted") return beginAt(data.Oldest);
       place = id;
       if (!data.KV || !matches(data)) continue;
+      if (rows[0]?.crowded && rows[0].Index === data.Index) {
+        if (++dropped < maxDropped) continue;
+        place = String(data.Index);
+        return;
+      }
       const crowded = rows[ofOneRevision - 1]?.Index === data.Index;
       rows = [{ ...data, Prev: null, KV: { ...data.KV, Value: null }, value: glimpse(data.KV.Value), crowded }, ...rows.slice(0, kept - 1)];
       timer ??= setTimeout(draw, drawEvery);
-      if (crowded) return skip(data.Index);
+      if (crowded && dropped < maxDropped) dropped = 0;
+      if (crowded && await leap(data.Index)) return;
     }
     await pause(1000, signal);
   }
 
-  /**
-   * skip skips the rest of a revision. During a long import it also jumps ahead to recent revisions, unless a filter
-   * is set.
-   */
-  function skip(revision) {
-    const recent = state.revision - kept / ofOneRevision;
-    const leaps = rows.length === kept && revision < recent && !prefix && Object.keys(query).length === 0;
-    if (leaps) [rows, from, atOldest] = [[], recent + 1, false];
-    place = String(leaps ? recent : revision);
+  /** leap jumps ahead to the folder's recent revisions during a long import, unless a filter is set. It reports whether it has. */
+  async function leap(revision) {
+    if (rows.length < kept || Object.keys(query).length > 0) return false;
+    if (last < revision) last = await lastRevision();
+    const recent = last - kept / ofOneRevision;
+    if (revision >= recent) return false;
+    [rows, from, atOldest, place] = [[], recent + 1, false, String(recent)];
+    return true;
+  }
+
+  /** lastRevision returns the revision of the folder's last change, or 0 if the token may not list the folder. */
+  async function lastRevision() {
+    if (!prefix) return state.revision;
+    return read(path("kv", prefix), { ...held(prefix), keys: true, limit: 1 }, signal).then((reply) => reply.text().then(() => indexOf(reply)), () => 0);
   }
 
   /**
@@ -110,7 +125,7 @@ export default async function showChanges({ root, key: prefix, query, signal }) 
    * promotion left, it moves halfway to the current revision.
    */
   function beginAt(oldest) {
-    [rows, place, atOldest, from] = [[], null, true, oldest > from ? oldest : Math.min(state.revision + 1, Math.floor((from + state.revision) / 2) + 1)];
+    [rows, place, last, atOldest, from] = [[], null, 0, true, oldest > from ? oldest : Math.min(state.revision + 1, Math.floor((from + state.revision) / 2) + 1)];
     return pause(drawEvery, signal);
   }
 
@@ -141,12 +156,14 @@ export default async function showChanges({ root, key: prefix, query, signal }) 
   }
 }
 
+const withTooltip = (text) => text && h("span", { title: text }, text);
+
 const cells = (c) => [
   moment(c.Time),
   badge(kindOf(c), tones[kindOf(c)]),
   [h("a.item", { href: link("history", c.KV.Key, { to: c.Index }) }, name(c.KV.Key)), c.crowded && h("small", "Any further changes in this revision are not shown.")],
   c.Op !== "delete" && c.value.cloneNode(true),
-  author(c.Author) || c.Author?.Address,
-  c.Author?.Reason,
+  withTooltip(author(c.Author) || c.Author?.Address),
+  withTooltip(c.Author?.Reason),
   number(c.Index),
 ];

@@ -119,10 +119,9 @@ function members({ servers, self, led, lag }, mayOperate, mayPause) {
 
 /** loadEdges returns {edges, edgesFailure, policies}. An edge asks only about its own site. */
 async function loadEdges(signal) {
-  const optional = (error) => (error.status === 404 ? null : Promise.reject(error)); // The node is too old to have the route.
   const policies = await get("site-policies", {}, signal).catch(() => null) ?? [];
   try {
-    const all = state.edge && state.cutOff ? null : await get("edges", { site: state.edge && state.site }, signal).catch(optional);
+    const all = state.edge && state.cutOff ? null : await get("edges", { site: state.edge && state.site }, signal);
     return { policies, edgesFailure: null, edges: all ? surveyEdges(all) : [] };
   } catch (error) {
     return { policies, edgesFailure: error, edges: [] };

@@ -10,6 +10,7 @@ import { button, crumbs, empty, field, heading, input, linkButton, mirrored, not
 import { draft, go, link } from "../kit/route.js";
 import { state, writeRights } from "../kit/state.js";
 import { numberedArea } from "../kit/textarea.js";
+import { typeOf } from "../kit/types.js";
 import { kinds, languageOf, problemOf, textOf, textPart } from "../kit/value.js";
 
 const largestValue = 32 << 20; // the highest limit that a node can be configured with
@@ -94,6 +95,7 @@ export default async function showEditor({ root, view, key: named, signal, live 
   const key = () => named + nameInput.value;
   const flags = () => (flagsInput.value === flagsInput.defaultValue ? undefined : flagsInput.value);
   const box = textBox(key);
+  const type = base && typeOf(base.Flags, fromBase64(base.Value));
   let uploaded = false;
 
   async function upload() {
@@ -130,7 +132,8 @@ export default async function showEditor({ root, view, key: named, signal, live 
     heading(crumbs(named), null, linkButton("Cancel", back), button("Review and save", review, { kind: "primary", key: "Control+S" })),
     isNew && field("Name of the new key", nameInput),
     news, theirChange,
-    h("div.card.grows", h("div.strip", h("label.muted", "Flags ", flagsInput), box.choice, button("Indent JSON", box.indent), button("Upload a file…", () => file.click()), file), box.element));
+    h("div.card.grows", h("div.strip", type && h("span", `Type: ${type}`), h("label.muted", "Flags ", flagsInput),
+      box.choice, button("Indent JSON", box.indent), button("Upload a file…", () => file.click()), file), box.element));
   (isNew ? nameInput : box.area).focus();
 
   if (isNew) return;

@@ -8,6 +8,7 @@ import { author, moment, number } from "../kit/format.js";
 import { badge, button, crumbs, empty, heading, keyTabs, notice, table } from "../kit/parts.js";
 import { go, link } from "../kit/route.js";
 import { mayWrite } from "../kit/state.js";
+import { typeOf } from "../kit/types.js";
 
 const page = 25;
 
@@ -73,10 +74,12 @@ export default async function showHistory({ root, key, query, signal, live }) {
   }
 }
 
+const flagsOf = ({ Flags, Value }) => typeOf(Flags, fromBase64(Value)) ?? `flags ${Flags}`;
+
 function comparison(from, to) {
   if (!to) return empty("That version is no longer in the history");
   const title = from ? `From revision ${number(from.Index)} to ${number(to.Index)}` : `Revision ${number(to.Index)} (no earlier version in the history)`;
   return h("section.card",
-    h("h2.strip", title, from && from.KV.Flags !== to.KV.Flags && badge(`flags ${from.KV.Flags} → ${to.KV.Flags}`)),
+    h("h2.strip", title, from && from.KV.Flags !== to.KV.Flags && badge(`${flagsOf(from.KV)} → ${flagsOf(to.KV)}`)),
     difference(fromBase64(from?.KV.Value), fromBase64(to.KV.Value)));
 }

@@ -9,6 +9,7 @@ import { author, lastPart, moment, number, parentOf, size } from "../kit/format.
 import { button, crumbs, empty, facts, heading, keyTabs, linkButton, mirrored, notice, select, toast } from "../kit/parts.js";
 import { go, link } from "../kit/route.js";
 import { writeRights } from "../kit/state.js";
+import { typeOf } from "../kit/types.js";
 import { kinds, readValue } from "../kit/value.js";
 
 export default function showKey({ root, key, query: { rev, as }, signal, live }) {
@@ -31,7 +32,7 @@ export default function showKey({ root, key, query: { rev, as }, signal, live })
       keyTabs(key, "key"),
       mirrored(mirror),
       rev && notice("info", `Showing this key as of revision ${number(rev)}.`, h("a", { href: link("key", key) }, "Show the current state")),
-      record ? [about(record, changes?.[0]), card(record, value)] : empty("Key not found", "If the key was deleted, its earlier values are on the History tab."));
+      record ? [about(record, typeOf(record.Flags, value.bytes), changes?.[0]), card(record, value)] : empty("Key not found", "If the key was deleted, its earlier values are on the History tab."));
   });
 
   function changers({ Key, ModifyIndex, Session }, { bytes }) {
@@ -68,14 +69,15 @@ export default function showKey({ root, key, query: { rev, as }, signal, live })
   }
 }
 
-const about = (record, change) => facts({
+const about = (record, type, change) => facts({
+  Type: type,
   Changed: change?.Time && moment(change.Time),
   Author: author(change?.Author),
   Address: change?.Author?.Address,
   Reason: change?.Author?.Reason,
   Revision: number(record.ModifyIndex),
   "Created at revision": number(record.CreateIndex),
-  Flags: record.Flags !== "0" && record.Flags,
+  Flags: !type && record.Flags !== "0" && record.Flags,
   "Time to live": record.TTL,
   Expires: record.Expires && moment(record.Expires),
   Lock: record.Session && h("a", { href: link("locks", record.Key) }, "held by a session"),

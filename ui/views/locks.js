@@ -1,6 +1,6 @@
 // The list of locks with their holders and waiters, and the list of sessions.
 
-import { get, path, write } from "../kit/api.js";
+import { body, get, indexOf, path, read, write } from "../kit/api.js";
 import { dialog } from "../kit/dialog.js";
 import { h, render } from "../kit/dom.js";
 import { name, number, plural, span } from "../kit/format.js";
@@ -26,13 +26,28 @@ function end(s) {
   });
 }
 
+/**
+ * listSessions returns all sessions. It keeps the last list while its index stays the same, which the read of a single
+ * session shows. It reloads the list once a minute anyway, because the token's permissions may have changed.
+ */
+async function listSessions(last, signal) {
+  if (last?.all.length && Date.now() < last.due) {
+    const one = await read(`session/info/${encodeURIComponent(last.all[0].ID)}`, {}, signal).catch(() => null); // An edge refuses an ended session.
+    if (one && await one.text() && indexOf(one) === last.index) return last;
+  }
+  const reply = await read("session/list", {}, signal);
+  return { all: await body(reply), index: indexOf(reply), due: Date.now() + 60_000 };
+}
+
 export default async function showLocks({ root, key: prefix, signal, live }) {
   showConditions({ root, live }, /^(locks_|journals_unheard|revision_unreached)/);
   const [ofKeys, ofSessions] = await Promise.all([sightOf("key_prefix", prefix), sightOf("session_prefix", "")]);
   const noLocks = ofKeys === "all" && !state.edge ? "No locks are held" : `No locks on the keys${state.edge ? " of this edge" : ""}${readable[ofKeys]}`;
-  let limit = page;
+  let [limit, listed] = [page, null];
   const refresh = live("pulse", async () => {
-    const [{ Locks, More, Partial }, all] = await Promise.all([get(path("locks", prefix), held(prefix), signal), get("session/list", {}, signal)]);
+    const [{ Locks, More, Partial }, current] = await Promise.all([get(path("locks", prefix), held(prefix), signal), listSessions(listed, signal)]);
+    listed = current;
+    const { all } = listed;
     const sessions = all.sort((a, b) => a.CreateIndex - b.CreateIndex).slice(0, limit);
     const mayEnd = await mayWrite(...sessions.map((s) => ["session", s.Node]));
     const names = new Map(all.map((s) => [s.ID, s.Name]));

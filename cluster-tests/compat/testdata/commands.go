@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 )
 
-// An overlay adds this file to cmd/holdfast/cli, so that the binary prints its command tree and exits.
+// An overlay adds this file to cmd/holdfast/cli, so that the binary prints the commands and flags that its help shows, and exits.
 func init() {
 	root := newRoot(nil)
 	addBuiltins(root)
@@ -21,9 +21,15 @@ func init() {
 }
 
 func printCommandTree(path string, cmd *cobra.Command) {
+	if cmd.Hidden {
+		return
+	}
 	fmt.Println("command", path)
 	cmd.InitDefaultHelpFlag() // also adds the inherited flags
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if f.Hidden && f.Name != "yes" && f.Name != "strict" { // the manual shows these, although they have no effect
+			return
+		}
 		kind := strings.TrimSuffix(f.Value.Type(), "64")
 		if f.NoOptDefVal != "" {
 			kind = "[" + kind + "]" // the value is optional

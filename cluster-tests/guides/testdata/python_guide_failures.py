@@ -1,4 +1,4 @@
-"""Checks how the modules of docs/use/python.md handle the failures that the page does not show.
+"""Checks how the modules of examples/python handle the failures that their page does not show.
 
 TestPythonGuide runs this file in the page's directory, while the page's cluster is up.
 """

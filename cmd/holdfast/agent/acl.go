@@ -34,6 +34,7 @@ type ACL struct {
 func (r *nodeRun) acl(view func() (command.View, error)) *http.ACL {
 	cfg := r.cfg
 	a := &http.ACL{Default: acl.Deny, Optional: !cfg.ACL.Enabled, View: view, Now: r.clock().Latest, Expired: r.clock().Expired}
+	a.Guarded = cfg.needsClusterACLs()
 	if cfg.ACL.Allow {
 		a.Default = acl.Write
 	}
@@ -43,7 +44,7 @@ func (r *nodeRun) acl(view func() (command.View, error)) *http.ACL {
 	}
 	a.Notes = r.dir
 	a.Enforcing = func() { r.checksTokens.Store(true) }
-	r.checksTokens.Store(cfg.ACL.Enabled)
+	r.checksTokens.Store(cfg.ACL.Enabled || a.Guarded)
 	return a
 }
 

@@ -1,8 +1,6 @@
 package agent
 
 import (
-	"slices"
-
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/docs"
 	"github.com/holdfast-db/holdfast/http"
@@ -23,8 +21,12 @@ func (r *nodeRun) newAPI(n http.Node, view func() (command.View, error), c http.
 	c.Audit = auditLog(r.cfg.AuditLog)
 	c.Conditions = r.monitor
 	c.OpenAPI = docs.OpenAPI
-	c.Metrics = slices.Concat(c.Metrics, r.certificates.metrics(), r.clockMetrics())
 	c.Tracer = r.host.Tracer
 	c.Log = r.log.Named("http")
-	return http.New(c, n)
+	api := http.New(c, n)
+	http.AddMetrics(api, r.clock, clockMetrics)
+	if r.certificates != nil {
+		http.AddMetrics(api, func() *certificates { return r.certificates }, certificateMetrics)
+	}
+	return api
 }

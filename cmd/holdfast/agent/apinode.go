@@ -30,7 +30,7 @@ func (s apiNode) Read(ctx context.Context, o command.ReadOptions, fn func(comman
 }
 
 func (s apiNode) Status() nodestatus.NodeStatus {
-	return s.run.explainJoinOnly(s.certificates.explainStatus(s.Node.Status()))
+	return s.run.explainJoinOnly(s.certificates.explainStatus(s.run.explainNewName(s.Node.Status())))
 }
 
 func (s apiNode) ReplicaStatus() command.ReplicaStatus {

@@ -4,7 +4,6 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/homeclock"
 	"github.com/holdfast-db/holdfast/node"
 )
@@ -74,13 +73,4 @@ func (r *nodeRun) keepTime(home homeclock.Home, written, proven time.Time) {
 			}
 		}
 	}()
-}
-
-// clockMetrics returns the metrics of the node's clock.
-func (r *nodeRun) clockMetrics() []http.Metric {
-	return []http.Metric{{
-		Name:  "holdfast_clock_correction_seconds",
-		Help:  "Time that a learner or an edge adds to its host's clock because that clock is wrong. It is 0 while the node uses the host's clock.",
-		Value: func() float64 { return r.clock().Correction().Seconds() },
-	}}
 }

@@ -39,6 +39,8 @@ type Config struct {
 	Access Access
 	// ACL configures the authorization of requests.
 	ACL ACL
+	// Guarded marks the ports that must authenticate their callers.
+	Guarded Guarded
 	// AuditLog, if set, is the absolute path of a file that gets one line for each rejected request
 	// and each operator request.
 	AuditLog string
@@ -85,9 +87,8 @@ type Config struct {
 	// AskLeader makes a learner handle reads without a consistency mode as a voter does, by
 	// checking with the leader.
 	AskLeader bool
-	// Strict makes the node stop, instead of only reporting it, if it seems to have formed a cluster by mistake.
-	// It also sets http.Config.Strict.
-	Strict bool
+	// StartAnyway overrides a refusal to start: the node forms or serves a new cluster at once, although the nodes of an earlier one may call.
+	StartAnyway bool
 	// SessionTTLMin is the shortest session TTL that this node accepts from clients. It should be
 	// the same on all nodes.
 	SessionTTLMin time.Duration

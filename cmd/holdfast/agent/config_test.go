@@ -13,10 +13,10 @@ import (
 
 var (
 	// startupSettings are used only by the startup steps that members and edges share.
-	startupSettings = strings.Fields("Role HTTP HTTPS TLS Access ACL LogLevel LogJSON")
+	startupSettings = strings.Fields("Role HTTP HTTPS TLS Access ACL Guarded LogLevel LogJSON")
 	// memberSettings configure parts that an edge does not have.
 	memberSettings = strings.Fields(`Home BootstrapExpect MarkerDirs LogStore RaftMultiplier LeaderPriority LeaderHoldOff MaxDataSize
-		History Strict SessionBytes LogRetention LogOutage CatchUpRate WANRate Disk StandbyDir StandbyAfter`)
+		History StartAnyway SessionBytes LogRetention LogOutage CatchUpRate WANRate Disk StandbyDir StandbyAfter`)
 )
 
 // Members and edges are built from different components, so a setting that is passed to one can be forgotten for the other.

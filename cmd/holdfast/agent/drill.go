@@ -12,9 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/feature/security/pki"
 	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
-	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store/disk"
-	"github.com/holdfast-db/holdfast/store/raftlog"
 	"github.com/holdfast-db/holdfast/store/restore"
 )
 
@@ -24,13 +22,11 @@ const readyTimeout = time.Minute
 // TryRestored runs the voter of a restored data directory until it is ready, which includes committing an entry as the
 // leader. The voter opens no port, and cannot connect to other nodes.
 func TryRestored(ctx context.Context, dir restore.Target, restored restore.RestoredDir) error {
-	const http, raft = "127.0.0.1:8500", "127.0.0.1:8300"
-	cfg := Config{
-		Node: dir.Node, Site: dir.Site, Home: true, Role: command.RoleVoter, DataDir: dir.Dir, Datacenter: restored.NewCluster.Datacenter,
-		HTTP: http, AdvertiseHTTP: http, Raft: raft, AdvertiseRaft: raft, TLS: TLS{Mode: TLSAuto, Secret: pki.NewSecret()},
-		LogStore: raftlog.WAL, RaftMultiplier: 1, MaxValue: command.DefaultMaxValue, History: node.DefaultHistory,
-		LogRetention: node.DefaultLogRetention, Disk: disk.Limits{Stall: readyTimeout, Slow: readyTimeout, Reserve: 2 << 20},
-	}
+	cfg := DefaultConfig(command.RoleVoter)
+	cfg.Node, cfg.Site, cfg.Home, cfg.DataDir, cfg.Datacenter = dir.Node, dir.Site, true, dir.Dir, restored.NewCluster.Datacenter
+	cfg.SetAddresses("127.0.0.1:8500", "127.0.0.1:8300")
+	cfg.TLS = TLS{Mode: TLSAuto, Secret: pki.NewSecret()}
+	cfg.Disk, cfg.ScrubPeriod = disk.Limits{Stall: readyTimeout, Slow: readyTimeout, Reserve: 2 << 20}, 0
 	running, stop := context.WithCancel(ctx)
 	defer stop()
 	result := make(chan error, 1)

@@ -184,8 +184,9 @@ func (r *edgeRun) newEdge() error {
 		Edges:    r.edge,
 		Edge:     r.edge,
 		HoldBack: r.edge.HoldBack,
-		Metrics:  edgeMetrics(r.edge, r.replica),
 	})
+	http.AddMetrics(r.api, func() nodestatus.Disk { return r.edge.Status().Disk }, diskFaultMetrics)
+	http.AddMetrics(r.api, func() *edgeRun { return r }, edgeMetrics)
 	r.addFeatures()
 	return nil
 }
@@ -217,6 +218,7 @@ func (r *edgeRun) serve() {
 	case <-r.ctx.Done():
 		r.log.Info("stopping", "cause", stopCause(r.ctx))
 	case r.err = <-served:
+	case r.err = <-r.confirmAuth():
 	case err := <-followed:
 		r.rejected(err)
 	case err := <-r.certificates.removed():

@@ -17,7 +17,7 @@ func (r *nodeRun) addFeatures() {
 	r.meter = teams.Add(r.node, r.api, r.monitor, teams.Config{State: r.state, OnceBytes: r.cfg.OnceBytes, SessionBytes: r.cfg.SessionBytes})
 
 	login := security.Add(r.node, r.api, r.monitor, r.security(security.Config{
-		Node: r.front, Edges: r.monitor.Edges, View: r.state.View, Level: r.state.Level,
+		Node: r.front, Edges: r.monitor.Edges, View: r.state.View,
 	}))
 
 	feeder := &feedingMember{apiNode: r.front, monitor: r.monitor, login: login}

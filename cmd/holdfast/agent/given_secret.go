@@ -23,18 +23,21 @@ func (r *nodeRun) adoptSecret(secret []byte) error {
 	return nil
 }
 
-// useGivenSecret treats a secret that adoptSecret has stored like --tls-secret-file. A configured secret replaces it.
-func (r *nodeRun) useGivenSecret() {
+// useGivenSecret treats a secret that adoptSecret has stored like --tls-secret-file. A configured secret replaces it, also while
+// the node runs, so the result is the value for pki.Config.NextSecretFile.
+func (r *nodeRun) useGivenSecret() (next func() string) {
 	t := &r.cfg.TLS
 	switch file, lifetime := pki.StoredSecret(r.certificatesDir()); {
 	case file == "":
 	case t.Mode == TLSAuto && !t.HasSecret():
 		t.SecretFile, t.Lifetime = file, lifetime
-		r.log.Info("using the cluster secret from holdfast recover; edit this file when you rotate the secret, or delete it and restart if this node was not promoted",
+		r.log.Info("using the cluster secret from holdfast recover until the configuration has tls-secret-file; delete it and restart if this node was not promoted",
 			"file", file)
+		return r.host.SecretFile
 	case t.HasSecret() && !isSameFile(t.SecretFile, file):
 		_ = pki.EraseStoredSecret(r.certificatesDir()) // the next start tries again
 	}
+	return nil
 }
 
 func isSameFile(a, b string) bool {

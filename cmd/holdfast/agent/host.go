@@ -35,6 +35,8 @@ type Host struct {
 	)
 	// Access, if set, returns the current access rules, and overrides Config.Access.
 	Access func() *Access
+	// SecretFile, if set, returns the value that --tls-secret-file now has in the node's configuration.
+	SecretFile func() string
 	// Clock is the clock for leases and staleness. If it is nil, the node uses the host's clock.
 	Clock node.Clock
 	// Parts, if set, can wrap or replace the components that are passed to node.New.

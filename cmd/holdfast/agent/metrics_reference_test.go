@@ -43,7 +43,7 @@ var metricSections = []struct{ title, prefixes, note string }{
 	{"Disk", "disk_", "Of the slow, full, stalled and failed metrics, only the one for the most severe current condition is 1."},
 	{"Store", "store_", ""},
 	{"Shared resources", "usage_", "Every node exports its own [shared resources](shared-resources.md) and its ten costliest clients. The leader adds the resources of the cluster."},
-	{"Quotas", "quota_", "Every member exports these metrics for each [quota](api/schemas-and-quotas.md#quotas)."},
+	{"Quotas", "quota_", "Every member exports these metrics for each [quota](shared-resources.md#quotas)."},
 	{"HTTP", "http_", ""},
 	{"TLS", "tls_", "Only nodes that use TLS export these metrics. For alerts, prefer the timestamp to the number of days."},
 	{"Jobs and mirrors", "jobs_ mirror_", "A job is reported by the node that runs it."},
@@ -53,19 +53,14 @@ var metricSections = []struct{ title, prefixes, note string }{
 }
 
 func TestReference_Metrics(t *testing.T) {
-	// The components may be nil, because no value is read.
-	all := http.DescribeMetrics(slices.Concat(storeMetrics(nil, nil, nil, nil, nil), nodeMetrics(nil), edgeMetrics(nil, nil), new(certificates).metrics(), new(nodeRun).clockMetrics()))
+	all := slices.Concat(http.DescribeMetrics(), http.Describe(stateMetrics), http.Describe(diskMetrics), http.Describe(diskFaultMetrics),
+		http.Describe(memberMetrics), http.Describe(transferMetrics("sent", "to other nodes")), http.Describe(transferMetrics("received", "from other nodes")),
+		http.Describe(nodeMetrics), http.Describe(edgeMetrics), http.Describe(certificateMetrics), http.Describe(clockMetrics))
 	all = append(all, http.Describe(backup.Metrics)...)
 	all = append(all, http.Describe(teams.Metrics)...)
 	all = append(all, http.Describe(copying.Metrics)...)
 	all = append(all, http.Describe(rollouts.Metrics)...)
 	all = append(http.Describe(edges.Metrics), all...) // before those that an edge exports
-	seen := map[string]bool{}                          // members and edges export some of the same metrics
-	all = slices.DeleteFunc(all, func(m http.MetricInfo) bool {
-		repeated := seen[m.Name]
-		seen[m.Name] = true
-		return repeated
-	})
 	var page strings.Builder
 	page.WriteString(metricsIntro)
 	for _, s := range metricSections {

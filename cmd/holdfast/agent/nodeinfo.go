@@ -92,7 +92,7 @@ func (a *nodeInfo) read(fn func(command.View) error) error {
 // Starts is 0, which tells peers that the node only queries them and does not take part.
 func (a *nodeInfo) Hello() command.Hello {
 	h := command.Hello{
-		ClusterID: a.identity.ClusterID, Epoch: a.identity.Epoch,
+		ClusterID: a.identity.ClusterID, Epoch: a.identity.Epoch, Level: command.Protocol,
 		ID: a.self.ID, Name: a.self.Name, Site: a.self.Site, RaftAddr: a.self.RaftAddr, Incarnation: a.incarnation, TLS: a.certificates.Load().present(),
 	}
 	if a.replacing {
@@ -174,6 +174,17 @@ func (a *nodeInfo) Check(peer command.Hello) error {
 	mayBeVoter := peer.Starts > 0 && !peer.MayOnlyLearn
 	if a.self.Role == command.RoleLearner && peer.ClusterID != "" && peer.ClusterID == a.identity.ClusterID && mayBeVoter {
 		a.met.add(peer.RaftAddr)
+	}
+	return nil
+}
+
+func (a *nodeInfo) CheckProtocol(peer command.Hello) error {
+	if d := a.disk.Load(); d != nil && d.state != nil && peer.Level == 0 {
+		for _, m := range d.state.Members() {
+			if m.ID == peer.ID && m.Level < command.MinProtocol {
+				return command.TooOld(m.Name, m.Level)
+			}
+		}
 	}
 	return nil
 }

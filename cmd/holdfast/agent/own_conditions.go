@@ -51,7 +51,7 @@ func (r *nodeRun) memberHealth(s *command.ReplicaStatus, n nodestatus.NodeStatus
 	default:
 		list = append(list, condition.NotReady.At(self, "%s", n.NotReadyBecause))
 	}
-	if s.Status != "level" && r.node.WrongCluster() {
+	if s.Status != command.ReplicaCaughtUp && r.node.WrongCluster() {
 		list = append(list, raise(condition.ForeignNode, self, s.Refused)...)
 	}
 	return &command.NodeHealth{Conditions: list, Safeguards: s.Safeguards, TLS: r.certificates.durable(s.TLS)}
@@ -62,7 +62,7 @@ func (r *nodeRun) memberReport() command.NodeHealth {
 	s := r.front.ReplicaStatus()
 	h := *s.Health
 	h.Conditions = health.OfNode(r.ownSubject(), s)
-	if s.Status == "cut-off" { // that will be over when the report arrives
+	if s.Status == command.ReplicaCutOff { // that will be over when the report arrives
 		h.Conditions = slices.DeleteFunc(h.Conditions, condition.NotReady.Is)
 	}
 	return h

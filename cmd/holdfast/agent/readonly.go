@@ -66,7 +66,7 @@ func causedByDisk(err error) bool {
 func runMember(ctx context.Context, cfg Config, host Host, rec *recovery) (err error) {
 	defer func() { recordRemoval(ctx, cfg, host, err) }()
 	err = runNode(ctx, cfg, host, rec)
-	if cfg.Strict && errors.As(err, new(node.CopyError)) { // a service manager would otherwise retry until the original restarts
+	if errors.As(err, new(node.CopyError)) { // a service manager would otherwise retry until the original restarts
 		return errors.Join(err, datadir.MarkCopy(cfg.DataDir))
 	}
 	cause, ok := errors.AsType[*unusable](err)

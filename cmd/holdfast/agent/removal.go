@@ -13,7 +13,7 @@ func (a *nodeAdmission) cluster() (c command.Cluster) {
 }
 
 // hasRemoved implements pki.Config.HasRemoved. Unlike CheckNode, it disregards revoked tokens and the
-// lockouts of other hosts. They cover every node that the cluster does not know, as after a rollback.
+// lockouts of other hosts. They cover every node that the cluster does not know, as after a disk revert.
 func (a *nodeAdmission) hasRemoved(c command.Credential, e command.Enrollment) (removed bool) {
 	_ = a.info.read(func(v command.View) error {
 		removed, _ = v.WasRemoved(c.Node)

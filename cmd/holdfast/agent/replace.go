@@ -119,7 +119,7 @@ func (r *readOnlyRun) fetchChanges(dir string) (epoch uint64, err error) {
 	return r.fetch(dir, maxDelta)
 }
 
-// mayHaveLostEntries reports whether fresh shows a site promotion or a rollback of the voters since the
+// mayHaveLostEntries reports whether fresh shows a site promotion or a revert of the voters' disks since the
 // learner's last entry. An equal lineage does not cover lost entries that made no revision.
 func (r *readOnlyRun) mayHaveLostEntries(fresh *store.State) bool {
 	_, wall := r.state.Stamp()
@@ -227,7 +227,7 @@ func aclModeOf(state *store.State) command.ACLMode {
 }
 
 // saveLost sets aside the changes that the fresh state from source lacks after a site promotion or a
-// rollback of the voters.
+// revert of the voters' disks.
 func (r *readOnlyRun) saveLost(fresh *store.State, source string) error {
 	own, theirs := r.state.Head(), fresh.Head()
 	promoted := theirs.Cluster.Epoch > own.Cluster.Epoch

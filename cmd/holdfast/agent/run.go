@@ -56,6 +56,9 @@ func Run(ctx context.Context, cfg Config, host Host) error {
 	if err := steps.step("inspect the standby directory", func() (err error) { cfg, err = selectDataDir(cfg, host); return err }); err != nil {
 		return err
 	}
+	if err := steps.step("inspect the data directory", cfg.checkStoredAuth); err != nil {
+		return err
+	}
 	r := &recovery{}
 	if cfg.Role == command.RoleEdge {
 		return runEdge(ctx, cfg, host, r)
@@ -194,6 +197,8 @@ type nodeRun struct {
 	promoted     bool
 	ranges       *nodeRanges
 	checksTokens atomic.Bool // the node has begun to enforce ACLs
+	// newName is the reason why a voter with a new host name is not ready (see new_name.go), or nil.
+	newName atomic.Pointer[string]
 	// certificates is nil without TLS.
 	certificates *certificates
 	transport    *transport.Transport
@@ -320,7 +325,8 @@ func (r *nodeRun) configureNode() error {
 		Self: r.info.self, Home: cfg.Home, BootstrapExpect: cfg.BootstrapExpect, Join: cfg.Join, Datacenter: cfg.Datacenter,
 		Incarnation: r.info.incarnation, Heartbeat: time.Duration(cfg.RaftMultiplier) * node.DefaultHeartbeat,
 		LeaderPriority: cfg.LeaderPriority, LeaderHoldOff: cfg.LeaderHoldOff,
-		LogRetention: cfg.LogRetention, LogOutage: cfg.LogOutage, History: cfg.History, MaxData: cfg.MaxDataSize, AskLeader: cfg.AskLeader, Strict: cfg.Strict,
+		LogRetention: cfg.LogRetention, LogOutage: cfg.LogOutage, History: cfg.History, MaxData: cfg.MaxDataSize,
+		AskLeader: cfg.AskLeader, StartAnyway: cfg.StartAnyway,
 		OwnCA:           cfg.TLS.Mode == TLSAuto,
 		TrustedCAs:      r.certificates.caFingerprints,
 		RepeatDeletions: acl.RepeatDeletions,
@@ -374,13 +380,13 @@ func (r *nodeRun) fatalToMember(err error) error {
 	return err
 }
 
-// notePredecessor returns err. If a strict voter has never run since it was restored, and another cluster has rejected
+// notePredecessor returns err. If a voter has never run since it was restored, and another cluster has rejected
 // it, it records that first. The node would otherwise serve whenever it starts before the others.
 func (r *nodeRun) notePredecessor(err error) error {
 	id := r.info.identity
 	refusal, ok := errors.AsType[*transport.RefusedError](err)
 	wrongCluster := ok && errors.Is(err, command.ErrWrongCluster)
-	if !wrongCluster || !r.cfg.Strict || id.ClusterID == "" || id.Starts > 0 {
+	if !wrongCluster || r.cfg.StartAnyway || id.ClusterID == "" || id.Starts > 0 {
 		return err
 	}
 	if r.dir == nil && r.openDir() != nil {
@@ -492,9 +498,8 @@ func (r *nodeRun) newNode() (err error) {
 	r.api = r.newAPI(front, r.state.View, http.Config{
 		Edges:    r.monitor,
 		HoldBack: front.replica.HoldBack,
-		Strict:   cfg.Strict, // the leader applies its own setting to the requests that edges forward
-		Metrics:  slices.Concat(storeMetrics(r.disk, r.state, r.logs, r.transport, r.recovery), nodeMetrics(n)),
 	})
+	r.addMemberMetrics(n)
 	r.addFeatures()
 	return nil
 }
@@ -524,6 +529,7 @@ func (r *nodeRun) startRaft(parts node.Parts) (*node.Node, error) {
 // serve starts serving peers, then starts the read replica, and then serves clients. It returns
 // when the node has to stop, or when watch returns, which it runs in the background.
 func (r *nodeRun) serve(watch func() error) {
+	r.watchNewName()
 	r.transport.Serve(r.node)
 	r.node.Start()
 	_, written := r.state.Stamp()
@@ -553,7 +559,7 @@ func (r *nodeRun) serve(watch func() error) {
 	r.log.Info("node is up", "id", r.info.self.ID, "site", r.cfg.Site, "role", r.cfg.Role,
 		"http", r.cfg.AdvertiseHTTP, "raft", r.cfg.AdvertiseRaft, "version", r.cfg.Version)
 	if r.host.Serving != nil {
-		ended := r.host.Serving(r.node.Status)
+		ended := r.host.Serving(func() nodestatus.NodeStatus { return r.explainNewName(r.node.Status()) })
 		defer ended()
 	}
 
@@ -562,6 +568,7 @@ func (r *nodeRun) serve(watch func() error) {
 		r.log.Info("stopping", "cause", stopCause(r.ctx))
 	case r.err = <-r.node.Fatal():
 	case r.err = <-r.certificates.removed():
+	case r.err = <-r.confirmAuth():
 	case r.err = <-watched:
 	case r.err = <-served:
 	}
@@ -744,7 +751,7 @@ func identify(cfg Config) (datadir.Identity, error) {
 func selfOf(cfg Config, id string) command.Member {
 	return command.Member{
 		ID: id, Name: cfg.Node, Site: cfg.Site, Role: cfg.Role,
-		RaftAddr: cfg.AdvertiseRaft, HTTPAddr: cfg.AdvertiseHTTP, Version: cfg.Version, Level: command.Level,
+		RaftAddr: cfg.AdvertiseRaft, HTTPAddr: cfg.AdvertiseHTTP, Version: cfg.Version, Level: command.Protocol,
 	}
 }
 

@@ -74,6 +74,8 @@ type certificates struct {
 	// joinedWithTLS is true if the node belonged to no cluster at the start of this run, or has ACL.Initial, and so has
 	// never been a member without TLS.
 	joinedWithTLS bool
+	// guarded is Guarded.Raft.
+	guarded bool
 	// required is true if peers without TLS are rejected. The file at the path marker exists while
 	// it is true.
 	required atomic.Bool
@@ -82,6 +84,9 @@ type certificates struct {
 	// one. See checkMissingCertificate.
 	missing error
 }
+
+// requiredMarker is the name of certificates.marker.
+const requiredMarker = "required"
 
 // enrollPause is the time between attempts to get the first certificate.
 const enrollPause = time.Second
@@ -92,7 +97,7 @@ func (r *nodeRun) certificatesDir() string {
 
 // obtainCertificate loads or requests the node's certificate, and starts its renewal.
 func (r *nodeRun) obtainCertificate() error {
-	r.useGivenSecret()
+	nextSecretFile := r.useGivenSecret()
 	cfg := r.cfg.TLS
 	if !cfg.on() {
 		return nil
@@ -104,7 +109,8 @@ func (r *nodeRun) obtainCertificate() error {
 		log:           r.log.Named("tls"),
 		info:          r.info,
 		joinedWithTLS: r.info.identity.ClusterID == "",
-		marker:        filepath.Join(dir, "required"),
+		marker:        filepath.Join(dir, requiredMarker),
+		guarded:       r.cfg.Guarded.Raft,
 	}
 	c.clients, c.admission = &r.recovery.clientCA, &nodeAdmission{info: r.info}
 	_, err := os.Stat(c.marker)
@@ -114,7 +120,7 @@ func (r *nodeRun) obtainCertificate() error {
 
 	keep := pki.Config{
 		ID: r.info.self.ID, Name: r.cfg.Node, Site: r.cfg.Site, Role: r.cfg.Role, Hosts: hostNames(r.cfg), ServesHTTPS: r.cfg.HTTPS != "",
-		Secret: cfg.Secret, SecretFile: cfg.SecretFile, Token: cfg.JoinToken, KeptFile: filepath.Join(dir, "node.pem"),
+		Secret: cfg.Secret, SecretFile: cfg.SecretFile, NextSecretFile: nextSecretFile, Token: cfg.JoinToken, KeptFile: filepath.Join(dir, "node.pem"),
 		Cluster: r.members, IsEdge: c.admission.isEdge, Members: r.memberAddresses,
 		Dial: r.host.dial, Last: &r.recovery.certificate, Changed: c.notifyChanged, Log: c.log,
 		HasData: r.hasData(), Clock: r.clock(), Lifetime: cfg.Lifetime,
@@ -343,12 +349,12 @@ func (c *certificates) mayVote(name string) func() error {
 }
 
 // plainAllowed reports whether peers without TLS are accepted. They are accepted while TLS is
-// optional, and while a cluster that started without TLS migrates to it.
+// optional, and while a cluster that started without TLS migrates to it, but never on a guarded port.
 func (c *certificates) plainAllowed() bool {
-	switch setting, _ := c.info.tlsSetting(); setting {
-	case command.TLSRequired:
+	switch setting, _ := c.info.tlsSetting(); {
+	case c.guarded, setting == command.TLSRequired:
 		return false
-	case command.TLSOptional, command.TLSMoving:
+	case acceptsPlainPeers(setting):
 		return true
 	}
 	return !c.joinedWithTLS && !c.required.Load() && c.missing == nil
@@ -420,6 +426,12 @@ func (r *nodeRun) syncTLSSetting() {
 	var changed <-chan struct{}
 	if c != nil {
 		changed = c.changed
+	}
+	if setting, _ := r.info.tlsSetting(); c != nil && c.guarded && setting == "" {
+		// The next start must not take this for a cluster that began without TLS.
+		if err := c.setRequired(true); err != nil {
+			c.log.Warn("cannot record whether TLS between nodes is required", "error", err)
+		}
 	}
 
 	for retry.SleepOr(r.ctx, tlsSyncPeriod, changed) {

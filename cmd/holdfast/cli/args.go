@@ -70,8 +70,11 @@ func normalizeArgs(root *cobra.Command, args []string) (*cobra.Command, []string
 	// After an unknown subcommand, report the subcommand instead of the flags that were meant for it.
 	unknown := func(arg string) bool { return isFlag(arg) && lookupFlag(cmd, arg) == nil }
 	wordFollows := len(rest) > 0 && !isFlag(rest[0])
-	if cmd != root && cliutil.OnlyGroups(cmd) && wordFollows && slices.ContainsFunc(rest, unknown) {
+	if cliutil.OnlyGroups(cmd) && wordFollows && slices.ContainsFunc(rest, unknown) {
 		return cmd, nil, cliutil.WrongSubcommand(cmd, rest[0])
+	}
+	if cmd != root && cliutil.OnlyGroups(cmd) && len(rest)+len(help) == 0 && slices.Contains(args, "--json") { // A script cannot use the help.
+		return cmd, nil, problem.New(cmd.CommandPath()+" --help lists them", "%s needs a subcommand", cmd.CommandPath())
 	}
 	return cmd, slices.Concat(global, path, help, pending, rest), checkSingleDashes(cmd, rest)
 }

@@ -11,7 +11,7 @@ func TestGlobalFlags_WorkInAnyPosition(t *testing.T) {
 	n := clitest.NewStubNode(t, nil)
 	for _, args := range []string{
 		"--token secret kv get a", "kv --token secret get a", "kv --token=secret --json get a", "kv get --token secret a", "kv get a --token secret",
-		"--token other kv get a --token secret", "jobs --token secret list", "acl --token secret token list", "acl token --token secret list",
+		"--token other kv get a --token secret", "copy jobs --token secret list", "acl --token secret token list", "acl token --token secret list",
 	} {
 		r := clitest.Run(t, "", strings.Fields(args)...)
 		if requests := n.Take(); len(requests) == 0 || !strings.Contains(requests[0], "[secret]") {

@@ -74,7 +74,7 @@ func Execute(ctx context.Context, args []string, in io.Reader, out, errs io.Writ
 		parseNumbersAsDecimal(cmd)
 		recordRepeats(cmd)
 		root.SetArgs(append([]string{}, normalized...)) // cobra would replace nil with os.Args
-		cmd, err = root.ExecuteContextC(context.WithValue(ctx, cliutil.ArgsKey{}, args))
+		cmd, err = root.ExecuteContextC(context.WithValue(ctx, cliutil.ArgsKey{}, slices.Clone(args)))
 	}
 	if err == nil {
 		return 0

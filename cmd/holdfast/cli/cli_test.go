@@ -88,7 +88,7 @@ func TestVersion(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 	var v cliutil.VersionReport
-	if r := clitest.Run(t, "", "version", "--json"); json.Unmarshal([]byte(r.Out), &v) != nil || v.Version != cliutil.Version || v.Go == "" || v.Level != command.Level {
+	if r := clitest.Run(t, "", "version", "--json"); json.Unmarshal([]byte(r.Out), &v) != nil || v.Version != cliutil.Version || v.Go == "" || v.Level != command.Protocol {
 		t.Errorf("%+v", r)
 	}
 }

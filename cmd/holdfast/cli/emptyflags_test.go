@@ -7,12 +7,9 @@ import (
 	"testing"
 
 	"github.com/spf13/pflag"
-
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 )
 
-func TestFlags_StrictModeRejectsEveryUndeclaredEmptyValue(t *testing.T) {
-	t.Setenv(cliutil.StrictVariable, "1")
+func TestFlags_RejectsEveryUndeclaredEmptyValue(t *testing.T) {
 	root := newRoot(nil)
 	eachFlag(root, func(command string, f *pflag.Flag) {
 		cmd, _, _ := root.Find(strings.Fields(command))
@@ -27,7 +24,6 @@ func TestFlags_StrictModeRejectsEveryUndeclaredEmptyValue(t *testing.T) {
 }
 
 func TestFlags_ClearingASettingNeedsAllowEmpty(t *testing.T) {
-	t.Setenv(cliutil.StrictVariable, "1")
 	for command, flags := range flagsThatClearSettings {
 		for _, flag := range flags {
 			for _, extra := range [][]string{nil, {"--allow-empty"}} {

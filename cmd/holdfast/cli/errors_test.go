@@ -59,7 +59,7 @@ func TestExitStatus_IsStableForEveryCode(t *testing.T) {
 			method_not_allowed mirrored name_in_use no_datacenter no_moment no_target no_ttl not_a_number not_found not_home not_learner not_on_edge
 			out_of_bounds outside_subset plan_changed quota_exceeded removed reply_too_large rollout_conflict rollout_not_found schema_violation session_not_found stale_epoch tls_required too_large
 			unconfirmed unknown_edge unknown_journal unknown_path unknown_site went_back wrong_certificate wrong_cluster wrong_identity`,
-		cliutil.ExitUnavailable: `ahead behind busy cut_off damaged data_full disk_full diverged edge_unreachable fenced history_away idempotency_full internal
+		cliutil.ExitUnavailable: `ahead await_timeout behind busy cut_off damaged data_full disk_full diverged edge_unreachable fenced history_away idempotency_full internal
 			interrupted issuer_unavailable lock_unconfirmed no_leader not_answered not_journaled not_leader not_ready not_stored outcome_unknown paused peer_failed remote_failed request_cancelled
 			request_stalled revision_not_reached stopping too_many_connections too_many_requests too_stale unreachable`,
 	} {

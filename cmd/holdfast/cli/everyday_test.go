@@ -138,7 +138,7 @@ func testTokenForPrefix(t *testing.T) {
 	if len(again.Policies) != 1 || !slices.ContainsFunc(token.Policies, func(l client.Link) bool { return l.Name == again.Policies[0].Name }) {
 		t.Fatalf("the policies %v are not among %v", again.Policies, token.Policies)
 	}
-	clitest.Run(t, `key_prefix "" { policy = "write" }`, "acl", "policy", "put", again.Policies[0].Name, "-")
+	clitest.Run(t, `key_prefix "" { policy = "write" }`, "acl", "policy", "put", again.Policies[0].Name, "-", "--allow=expose")
 	clitest.Run(t, "", "acl", "token", "create", "--read-prefix", "shared/").WantError(t, "has been edited")
 	clitest.Run(t, "", "acl", "token", "create", "--read-prefix", "a/", "--root", "team/").WantError(t, "outside --root")
 }

@@ -39,7 +39,7 @@ func TestReplaceFile_KeepsLinksAndPermissions(t *testing.T) {
 			t.Errorf("%s: %v with %q, %v, %v", name, fi.Mode(), b, err, rerr)
 		}
 	}
-	if err := os.WriteFile(at("private"), []byte("old"), 0o600); err != nil {
+	if err := os.WriteFile(at("private"), []byte("old"), 0o640); err != nil {
 		t.Fatal(err)
 	}
 	for link, to := range map[string]string{"link": "private", "dangling": "made", "loop": "loop"} {
@@ -48,26 +48,26 @@ func TestReplaceFile_KeepsLinksAndPermissions(t *testing.T) {
 		}
 	}
 	for _, name := range []string{"new", "link", "dangling"} {
-		if err := cliutil.ReplaceFile(at(name), atomicfile.Options{Privacy: atomicfile.Shared}, writes("text of "+name)); err != nil {
+		if err := cliutil.ReplaceFile(at(name), atomicfile.Options{}, writes("text of "+name)); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	wantFile("new", "text of new", 0o640)
-	wantFile("private", "text of link", 0o600)
-	wantFile("made", "text of dangling", 0o640)
+	wantFile("new", "text of new", 0o600)
+	wantFile("private", "text of link", 0o640)
+	wantFile("made", "text of dangling", 0o600)
 	if to, err := os.Readlink(at("link")); to != "private" {
 		t.Errorf("the link leads to %q, %v", to, err)
 	}
 	for name, cause := range map[string]string{"loop": "symbolic links", ".": "is a directory"} {
-		if err := cliutil.ReplaceFile(at(name), atomicfile.Options{Privacy: atomicfile.Shared}, writes("x")); err == nil || !strings.Contains(err.Error(), cause) {
+		if err := cliutil.ReplaceFile(at(name), atomicfile.Options{}, writes("x")); err == nil || !strings.Contains(err.Error(), cause) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 	failure := errors.New("cut off")
-	if err := cliutil.ReplaceFile(at("new"), atomicfile.Options{Privacy: atomicfile.Shared}, func(w io.Writer) error { _ = writes("half")(w); return failure }); !errors.Is(err, failure) {
+	if err := cliutil.ReplaceFile(at("new"), atomicfile.Options{}, func(w io.Writer) error { _ = writes("half")(w); return failure }); !errors.Is(err, failure) {
 		t.Error(err)
 	}
-	wantFile("new", "text of new", 0o640)
+	wantFile("new", "text of new", 0o600)
 	if left, err := filepath.Glob(at(".*")); err != nil || len(left) > 0 {
 		t.Errorf("left over: %v, %v", left, err)
 	}
@@ -97,18 +97,11 @@ func TestSnapshotSave_WritesIntoPipe(t *testing.T) {
 
 func TestSnapshot_ReadsFromPipe(t *testing.T) {
 	_, content := clitest.NewSnapshotFile(t)
-	var restored []byte
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Method == http.MethodPut {
-			restored, _ = io.ReadAll(r.Body)
-			w.Header().Set("X-Consul-Index", "7")
-		}
-	}))
-	defer s.Close()
-	t.Setenv("HOLDFAST_HTTP_ADDR", s.URL)
-	if r := clitest.Run(t, string(content), "snapshot", "restore", "-"); r.Status != 0 || !bytes.Equal(restored, content) {
-		t.Errorf("%+v, %d bytes were sent", r, len(restored))
-	}
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "a")
+	saved := clitest.Succeed(t, "snapshot", "save", "-").Out
+	clitest.Succeed(t, "kv", "put", "a", "later")
+	clitest.Run(t, saved, "snapshot", "restore", "--yes", "-").WantResult(t, 0, "restored 1 key")
+	clitest.Run(t, "", "kv", "get", "a").WantOutput(t, "1\n")
 	if r := clitest.Run(t, string(content), "snapshot", "inspect", "-"); r.Status != 0 {
 		t.Errorf("%+v", r)
 	}
@@ -119,7 +112,6 @@ var savedAs = map[string]func(text string) []byte{
 	"utf-8 with a mark": func(text string) []byte { return []byte("\ufeff" + text) },
 	"utf-16":            func(text string) []byte { return clitest.AsUTF16(binary.LittleEndian, "\ufeff"+text) },
 	"utf-16, big end":   func(text string) []byte { return clitest.AsUTF16(binary.BigEndian, "\ufeff"+text) },
-	"utf-16, no mark":   func(text string) []byte { return clitest.AsUTF16(binary.LittleEndian, text) },
 	"windows lines":     func(text string) []byte { return []byte(strings.ReplaceAll(text, "\n", "\r\n")) },
 	"blank lines":       func(text string) []byte { return []byte("\n" + text + "\n\n") },
 }
@@ -185,7 +177,7 @@ func TestConfigFile_KeepsNumericNamesAsWritten(t *testing.T) {
 }
 
 func TestFlags_RejectLongNameWithOneDash(t *testing.T) {
-	for _, args := range [][]string{{"kv", "export", "-output", "backup.json"}, {"kv", "export", "-output=backup.json"}, {"-http-addr", "x", "sites"}} {
+	for _, args := range [][]string{{"kv", "export", "-output", "backup.json"}, {"kv", "export", "-output=backup.json"}, {"-http-addr", "x", "nodes"}} {
 		clitest.Run(t, "", args...).WantError(t, "write --")
 	}
 }
@@ -252,7 +244,7 @@ func TestReplaceFile_ResolvesRelativeLinkInLinkedDirectory(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for _, err := range []error{
 		os.MkdirAll("disk/backups", 0o700), os.Symlink("disk/backups", "backups"), os.Symlink("../monday", "backups/latest"),
-		cliutil.ReplaceFile("backups/latest", atomicfile.Options{Privacy: atomicfile.Shared}, writes("data")),
+		cliutil.ReplaceFile("backups/latest", atomicfile.Options{}, writes("data")),
 	} {
 		if err != nil {
 			t.Fatal(err)

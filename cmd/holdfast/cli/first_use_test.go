@@ -58,9 +58,9 @@ func TestCLI_DescribesVoterThatWaitsForPeers(t *testing.T) {
 	l.Start()
 	t.Cleanup(func() { _ = l.Stop() })
 	t.Setenv("HOLDFAST_HTTP_ADDR", cfg.HTTP)
-	clitest.Eventually(t, "sites gives the reason", func() bool {
-		r := clitest.Run(t, "", "sites")
-		return r.Status == 0 && strings.Contains(r.Err, "the cluster has not formed yet")
+	clitest.Eventually(t, "nodes says that the node has not joined", func() bool {
+		r := clitest.Run(t, "", "nodes")
+		return r.Status == 0 && strings.Contains(r.Err, "not a member of a cluster yet")
 	})
 	if r := clitest.Run(t, "", "status"); !strings.Contains(r.Out, "joining") || strings.Contains(r.Out, "learner") {
 		t.Errorf("status: %+v", r)

@@ -3,7 +3,6 @@ package cli
 import (
 	"regexp"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -99,24 +98,17 @@ func rejectRepeatedFlags(cmd *cobra.Command) (err error) {
 	return err
 }
 
-// rejectEmptyFlags reports a flag that is on the command line with an empty value, because the usual cause is an unset
-// shell variable. Unless a table below lists the flag, that is a warning, or an error in strict mode.
+// rejectEmptyFlags rejects a flag that is on the command line with an empty value, because the usual cause is an unset
+// shell variable. The tables below list the exceptions.
 func rejectEmptyFlags(cmd *cobra.Command) (err error) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		if err != nil || !f.Changed || !cliutil.IsEmptyFlag(f) {
-			return
-		}
-		switch mistake := problem.New("set a value, or remove the flag", "--%s is empty", f.Name); {
+		switch {
+		case err != nil || !f.Changed || !cliutil.IsEmptyFlag(f):
 		case flagsThatMayBeEmpty.has(cmd, f.Name), flagsWithOwnEmptyCheck.has(cmd, f.Name):
-		case flagsThatNeedValues.has(cmd, f.Name):
-			err = mistake
-		case flagsThatClearSettings.has(cmd, f.Name):
-			if !cliutil.AllSet(cmd, "allow-empty") && !cliutil.AllSet(cmd, "dry-run") {
-				err = cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("check for an unset shell variable, or confirm with --allow-empty",
-					"--%s is empty, which clears the setting", f.Name))
-			}
-		default:
-			err = cliutil.WarnOrRefuse(cmd.ErrOrStderr(), mistake)
+		case !flagsThatClearSettings.has(cmd, f.Name):
+			err = problem.New("set a value, or remove the flag", "--%s is empty", f.Name)
+		case !cliutil.AllSet(cmd, "allow-empty") && !cliutil.AllSet(cmd, "dry-run"):
+			err = problem.New("check for an unset shell variable, or confirm with --allow-empty", "--%s is empty, which clears the setting", f.Name)
 		}
 	})
 	return err
@@ -127,14 +119,7 @@ type flagsByCommand map[string][]string
 
 const allCommands = "*"
 
-// of returns the flags listed for cmd. A command with an earlier name also has those of its current name.
-func (t flagsByCommand) of(cmd *cobra.Command) []string {
-	typed, current := strings.TrimPrefix(cmd.CommandPath(), "holdfast "), cliutil.CurrentName(cmd)
-	if typed == current {
-		return t[current]
-	}
-	return slices.Concat(t[current], t[typed])
-}
+func (t flagsByCommand) of(cmd *cobra.Command) []string { return t[cliutil.CommandName(cmd)] }
 
 func (t flagsByCommand) has(cmd *cobra.Command, flag string) bool {
 	return slices.Contains(t[allCommands], flag) || slices.Contains(t.of(cmd), flag)
@@ -167,36 +152,4 @@ var flagsWithOwnEmptyCheck = flagsByCommand{
 	"migrate from":           {"prefix", "from-prefix"},
 	"restore":                {"prefix"},
 	"sites set":              {"prefix", "write-prefix", "history-age"},
-}
-
-// flagsThatNeedValues lists the flags for which an empty value is an error even outside strict mode.
-var flagsThatNeedValues = flagsByCommand{
-	allCommands:                {"journaled", "await", "except"},
-	"acl binding-rule create":  {"selector"},
-	"acl binding-rule update":  {"selector"},
-	"acl reset":                {"data-dir"},
-	"acl token create":         {"site", "from", "root", "read-prefix", "write-prefix"},
-	"backup journal":           {"recipient", "to"},
-	"backup journal write":     {"recipient"},
-	"copy mirror":              {"to", "from"},
-	"copy send":                {"to", "keys", "file"},
-	"dev":                      {"dir"},
-	"exec":                     {"prefix", "signal", "env-prefix"},
-	"export":                   {"to"},
-	"import":                   {"from"},
-	"init":                     {"backup", "backup-recipient", "data-dir"},
-	"init add":                 {"data-dir"},
-	"kv incr":                  {"idempotency-key"},
-	"kv pull":                  {"exclude", "mode"},
-	"kv render":                {"output"},
-	"kv sync":                  {"exclude"},
-	"login":                    {"token-sink-file"},
-	"operator join-token":      {"site"},
-	"operator lockout add":     {"node", "site"},
-	"operator readmit":         {"node"},
-	"operator transfer-leader": {"id"},
-	"recover":                  {"config", "from", "identity-file", "tls-secret-file"},
-	"restore":                  {"from", "to", "output", "data-dir", "datacenter", "identity-file", "key"},
-	"rollout start":            {"from", "to", "sites", "waves", "bake", "id"},
-	"undo":                     {"from", "to", "since", "until", "author", "identity-file"},
 }

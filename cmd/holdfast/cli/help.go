@@ -88,10 +88,6 @@ func printHelp(cmd *cobra.Command, _ []string) {
 // helpText returns the help of cmd, wrapped to width columns.
 func helpText(cmd *cobra.Command, width int) string {
 	var b strings.Builder
-	if current := cmd.Root().Name() + " " + cliutil.CurrentName(cmd); cmd.HasParent() && current != cmd.CommandPath() {
-		b.WriteString(reflow(fmt.Sprintf("%q is now %q. The earlier name keeps working.", cmd.CommandPath(), current), width) + "\n")
-	}
-
 	summary, details := splitDescription(cmd)
 	b.WriteString(reflow(summary, width))
 	b.WriteString("\nUsage:\n")
@@ -164,7 +160,7 @@ func splitDescription(cmd *cobra.Command) (summary, details string) {
 }
 
 func usageLines(cmd *cobra.Command) (lines []string) {
-	if !isShownAsGroup(cmd) {
+	if !cliutil.OnlyGroups(cmd) {
 		lines = append(lines, cmd.UseLine())
 	}
 	if cmd.HasAvailableSubCommands() {

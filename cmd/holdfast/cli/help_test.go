@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 )
 
 // fullRoot returns the command tree as the user sees it.
@@ -118,7 +119,7 @@ func exampleCommands(example string) (commands [][]string) {
 
 func TestExamples_ExistAndParse(t *testing.T) {
 	eachCommand(fullRoot(), func(cmd *cobra.Command) {
-		shown := isShownAsGroup(cmd)
+		shown := cliutil.OnlyGroups(cmd)
 		for _, args := range exampleCommands(cmd.Example) {
 			root := fullRoot()
 			root.SetOut(io.Discard)

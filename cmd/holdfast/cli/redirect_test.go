@@ -12,16 +12,10 @@ import (
 )
 
 func TestRedirect_KeepsChosenPermissions(t *testing.T) {
-	clitest.StartStrictWithACLs(t, "app/a")
+	clitest.StartInDirWithACLs(t, "app/a")
 	defer syscall.Umask(syscall.Umask(0o022))
-	t.Chdir(clitest.DirWith(t, map[string]string{"txn": `[{"KV":{"Verb":"get","Key":"app/a"}}]`, "d/a.yaml": "a: 2\n"}))
-	clitest.SucceedLines(t, "snapshot save s")
-	for _, line := range []string{
-		"kv export app/", "snapshot save -", "kv render app/", "kv get app/a", "kv history app/a", "kv list --long --json app/",
-		"txn txn", "kv tree --values", "kv load d/a.yaml app/ --diff --dry-run", "kv sync d app/ --diff --dry-run",
-		"undo app/ --rev 1 --dry-run", "restore --from s --prefix app/ --dry-run", "snapshot restore s --dry-run",
-	} {
-		for mode, want := range map[os.FileMode]os.FileMode{0o644: 0o600, 0o640: 0o640} {
+	for line, fromPublic := range map[string]os.FileMode{"kv export app/": 0o600, "snapshot save -": 0o600, "kv render app/": 0o644, "kv get app/a": 0o644} {
+		for mode, want := range map[os.FileMode]os.FileMode{0o644: fromPublic, 0o640: 0o640} {
 			f, err := os.OpenFile(filepath.Join(t.TempDir(), "f"), os.O_CREATE|os.O_WRONLY|os.O_TRUNC, mode)
 			if err != nil {
 				t.Fatal(err)

@@ -247,8 +247,7 @@ Several commands have these flags. Each command names those that it accepts.
 	b.WriteString(ticks(`
 ## Empty values
 
-A flag with an empty value usually comes from an unset shell variable. It causes a warning, or an error in
-[strict mode](../safeguards.md#strict-mode). Where it could do harm, it is always an error.
+A flag with an empty value usually comes from an unset shell variable. It is therefore an error.
 `))
 	for _, table := range []struct {
 		intro string
@@ -284,7 +283,7 @@ A flag with an empty value usually comes from an unset shell variable. It causes
 signal that killed that command. It exits with 3 if the lock was lost, with 4 if ´--try´ finds the lock held, with 2 if
 the command succeeded but the cluster was unavailable for the release, and with 1
 after other failures. ´holdfast exec´ also exits with the status of its command, and with 125, 126 or 127
-if it cannot start the command.
+if it cannot start the command. With ´--dry-run --exit-code´, ´kv sync´ and ´kv load´ exit with 5 if they find changes.
 
 A failure prints one line on standard error, with the remedy after a semicolon. With ´--json´, it prints
 ´{"Error":{"Code":"not_found","Message":"..."}}´ instead. The code is one of the API's [error codes](../errors.md), or one of the
@@ -337,12 +336,14 @@ site: east
 data-dir: /var/lib/holdfast
 http: 10.1.0.1:8500
 raft: 10.1.0.1:8300
+acl: true
+tls: auto
 join: [10.0.0.1:8300, 10.0.0.2:8300, 10.0.0.3:8300]
 log-format: json
 ´´´
 
 The node rejects unknown keys. Names are taken literally, so a site can be called ´0042´. The file may have a byte-order
-mark or Windows line endings, and may be in UTF-16. Write durations as ´500ms´, ´30s´ or ´1h´, and sizes as ´65536´, ´512KiB´
+mark or Windows line endings, and may be in UTF-16 if it has the mark. Write durations as ´500ms´, ´30s´ or ´1h´, and sizes as ´65536´, ´512KiB´
 or ´1GiB´. To check the settings without starting a node, run ´holdfast agent --validate --config FILE´.
 
 ## Reloading

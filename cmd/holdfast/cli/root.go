@@ -2,7 +2,6 @@ package cli
 
 import (
 	"cmp"
-	"fmt"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -53,7 +52,6 @@ HOLDFAST_TOKEN.`,
 	root.Version = cliutil.Version // enables --version
 	root.SetFlagErrorFunc(cliutil.ExplainFlag)
 	root.SetHelpFunc(printHelp)
-	addEarlierNames(root)
 	return cliutil.Group(root,
 		aclcmd.NewCommand(), aclcmd.NewLoginCommand(), aclcmd.NewLogoutCommand(),
 		agentcmd.NewCommand(run),
@@ -98,7 +96,6 @@ func prepareFlags(cmd *cobra.Command, _ []string) error {
 	}
 	warnAboutZone(cmd)
 	warnOfVisibleSecrets(cmd)
-	protectPrintedValues(cmd)
 	return checkTokenFiles(cmd)
 }
 
@@ -109,7 +106,7 @@ func warnAboutZone(cmd *cobra.Command) {
 		return
 	}
 	if _, err := units.LocalZone(); err != nil {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %v; times are shown in UTC\n", err)
+		cmd.PrintErrf("warning: %v; times are shown in UTC\n", err)
 	}
 }
 

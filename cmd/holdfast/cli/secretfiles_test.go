@@ -6,25 +6,23 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/feature/security/pki"
 )
 
 func TestSecretFile_IsNotQuotedSentOrReplacedByMistake(t *testing.T) {
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t))
-	t.Setenv(cliutil.StrictVariable, "1")
 	clitest.WantLine(t, "kv put app/a 1", 0, "")
 	secret := pki.NewSecret()
 	for _, text := range []string{secret, secret + "\r\n# old\r\n" + pki.NewSecret() + "\r\n", "AGE-SECRET-KEY-1" + secret + "\n"} {
 		t.Chdir(clitest.DirWith(t, map[string]string{"file": text}))
 		for line, want := range map[string]string{
-			"acl policy put p file":                       "was not sent",
-			"send app/ --to here/b/ --keys file":          "may be a secret",
-			"send app/ --to here/b/ --to-token-file file": "looks like",
-			"login --method m --bearer-token-file file":   "looks like",
-			"kv sync . new/":                              "looks like",
-			"kv export app/ -o file":                      "was not replaced",
-			"kv render app/ -o file":                      "was not replaced",
+			"acl policy put p file":                            "was not sent",
+			"copy send app/ --to here/b/ --keys file":          "may be a secret",
+			"copy send app/ --to here/b/ --to-token-file file": "looks like",
+			"login --method m --bearer-token-file file":        "looks like",
+			"kv sync . new/":                                   "looks like",
+			"kv export app/ -o file":                           "was not replaced",
+			"kv render app/ -o file":                           "was not replaced",
 		} {
 			if r := clitest.WantLine(t, line, 1, want); strings.Contains(fmt.Sprint(r), secret) {
 				t.Errorf("%s printed the secret", line)

@@ -21,12 +21,12 @@ var longRunning = []string{
 // warnOfVisibleSecrets warns if a long-running command has a secret on its command line. It never
 // refuses, because the host may have no other users.
 func warnOfVisibleSecrets(cmd *cobra.Command) {
-	if slices.Contains(longRunning, cliutil.CurrentName(cmd)) || cliutil.AllSet(cmd, "watch") || cliutil.AllSet(cmd, "renew") {
+	if slices.Contains(longRunning, cliutil.CommandName(cmd)) || cliutil.AllSet(cmd, "watch") || cliutil.AllSet(cmd, "renew") {
 		cliutil.PrintWarnings(cmd, cliutil.VisibleSecrets(cmd))
 	}
 }
 
-// checkTokenFiles reports a token file that seems to hold another secret, which the command would send to a server.
+// checkTokenFiles rejects a token file that seems to hold another secret, which the command would send to a server.
 func checkTokenFiles(cmd *cobra.Command) (err error) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		if !strings.HasSuffix(f.Name, "token-file") {
@@ -34,26 +34,9 @@ func checkTokenFiles(cmd *cobra.Command) (err error) {
 		}
 		for _, path := range cliutil.FlagValues(f) {
 			if kind := cliutil.SecretKind(cliutil.FileHead(path)); kind != "" && err == nil {
-				remedy := "name the file with the token, or unset " + cliutil.StrictVariable + " if this is one"
-				err = cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New(remedy, "--%s %s looks like %s", f.Name, path, kind))
+				err = problem.New("name the file with the token", "--%s %s looks like %s", f.Name, path, kind)
 			}
 		}
 	})
 	return err
-}
-
-// valuePrinters lists the commands that print values, each with the flags that must all be set for that.
-// It omits those that use cliutil.WriteOutput, which protects their output.
-var valuePrinters = flagsByCommand{
-	"kv get": nil, "kv history": nil, "kv watch": nil, "kv incr": nil, "txn": nil,
-	"kv list": {"long", "json"}, "kv tree": {"values"}, "kv load": {"diff"}, "kv sync": {"diff"},
-	"undo": nil, "restore": nil, "recover": nil, "snapshot restore": nil, "backup journal recover": nil,
-}
-
-// protectPrintedValues calls cliutil.ProtectValues if cmd can print values.
-func protectPrintedValues(cmd *cobra.Command) {
-	flags, prints := valuePrinters[cliutil.CurrentName(cmd)]
-	if prints && (flags == nil || cliutil.AllSet(cmd, flags...)) && !cliutil.AllSet(cmd, "keys") {
-		cliutil.ProtectValues(cmd)
-	}
 }

@@ -10,7 +10,7 @@ func TestRoot_WarnsOfSecretsInProcessList(t *testing.T) {
 	defer func(args []string) { os.Args = args }(os.Args)
 	t.Setenv("HOLDFAST_TOKEN", "s3cret")
 	for line, want := range map[string]bool{
-		"exec --token s3cret": true, "kv pull --watch --token=s3cret": true, "send --to-token s3cret": true,
+		"exec --token s3cret": true, "kv pull --watch --token=s3cret": true, "copy send --to-token s3cret": true,
 		"exec": false, "kv pull --token s3cret": false, "exec -- app --token s3cret": false,
 	} {
 		os.Args = strings.Fields(line)

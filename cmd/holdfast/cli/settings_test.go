@@ -16,24 +16,22 @@ func TestSettings_KeepAConcurrentChange(t *testing.T) {
 		"backup off --yes":               `{"Settings":{"To":"/b"},"ModifyIndex":7}`,
 		"backup require a/ --wait 1s":    `{"RequiredIndex":7}`,
 	} {
-		for code, status := range map[string]int{"changed": 1, "bad_request": 0, "command_level": 0} { // The last two come from older members.
-			clitest.NewStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
-				w.Header().Set("Content-Type", "application/json")
-				switch {
-				case strings.HasPrefix(r.URL.Path, "/v1/plan/"):
-					return false
-				case r.Method == http.MethodGet:
-					fmt.Fprint(w, current)
-				case r.URL.Query().Get("cas") == "7":
-					w.Header().Set("X-Holdfast-Error", code)
-					w.WriteHeader(http.StatusConflict)
-					fmt.Fprintf(w, `{"error":%q,"message":"Unsupported parameter \"cas\""}`, code)
-				default:
-					fmt.Fprint(w, true)
-				}
-				return true
-			})
-			clitest.WantLine(t, line, status, "")
-		}
+		clitest.NewStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
+			w.Header().Set("Content-Type", "application/json")
+			switch {
+			case strings.HasPrefix(r.URL.Path, "/v1/plan/"):
+				return false
+			case r.Method == http.MethodGet:
+				fmt.Fprint(w, current)
+			case r.URL.Query().Get("cas") == "7":
+				w.Header().Set("X-Holdfast-Error", "changed")
+				w.WriteHeader(http.StatusConflict)
+				fmt.Fprint(w, `{"error":"changed","message":"changed"}`)
+			default:
+				fmt.Fprint(w, true)
+			}
+			return true
+		})
+		clitest.WantLine(t, line, 1, "has changed since this command read it")
 	}
 }

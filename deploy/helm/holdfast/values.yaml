@@ -12,6 +12,9 @@ replicas: 3
 join: []
 # Confirms one upgrade that the chart has rejected, for example while a voter is down. The error gives the number.
 confirmRevision: 0
+# Allows ports that every pod can use without authentication. A new release then has no ACLs, unless settings.acl
+# is true. It is required for tls.mode=none.
+insecure: false
 
 image:
   repository: holdfast
@@ -28,8 +31,8 @@ clusterDomain: cluster.local
 nodeServices:
   enabled: false
   # Also publishes each pod's client port, which `holdfast doctor` needs to examine it from another Kubernetes
-  # cluster. That port serves all keys, and is encrypted only with settings.require-tls. So this requires
-  # sourceRanges, settings.acl, or settings.require-tls with settings.client-ca.
+  # cluster. That port serves all keys, and is encrypted only with settings.require-tls. Without ACLs or
+  # client certificates, this requires sourceRanges.
   http: false
   # Your cloud provider's annotations that keep the load balancer internal.
   annotations: {}
@@ -55,12 +58,11 @@ tls:
   # certificate. It is mounted at /client.
   clientSecretName: ""
 
-# Additional flags for `holdfast agent`, such as {acl: true, max-value: 1MiB}. Put secrets in extraEnv.
+# Additional flags for `holdfast agent`, such as {max-value: 1MiB}. Put secrets in extraEnv.
+# Without acl, a new release has ACLs that deny by default, and an upgrade keeps what the release has.
 # The chart sets the addresses itself. With {require-tls: true}, it closes the plain port 8500.
 settings:
   log-format: json
-  # Keeps voters that have lost their volumes from forming an empty cluster while the old one has other nodes.
-  strict: true
 
 # The persistent volume of each pod. An empty className selects the default StorageClass. Kubernetes rejects an
 # upgrade that changes these values; docs/operate/kubernetes.md shows how to enlarge the volumes.

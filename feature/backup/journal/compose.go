@@ -70,7 +70,7 @@ func Compose(
 	}
 
 	m := Manifest{Format: manifestFormat, Cluster: c.first.Cluster, Recipients: r.sorted(), End: endAt(composedTimeline, c.segment.to)}
-	c.written = append(c.written, File{Object: Object{Name: manifestName}})
+	c.written = append(c.written, File{Name: manifestName})
 	if err := putBytes(ctx, to, manifestName, m.encode()); err != nil {
 		return last, err
 	}

@@ -22,7 +22,7 @@ type Departure struct {
 	// To is the next location, or empty if the backup was turned off.
 	To string `json:",omitempty"`
 	// Reached is a point in the cluster's history after the departure, unless the stopping writer has recorded it.
-	// It reveals a rollback even if the cluster still has every revision of the timeline.
+	// It reveals a disk revert even if the cluster still has every revision of the timeline.
 	Reached command.PointInTime `json:",omitzero"`
 }
 
@@ -103,7 +103,7 @@ func (w *Writer) reportDeparture(ctx context.Context, v *locationState) error {
 }
 
 // Depart makes the writer record a Departure when it stops. It waits briefly for the journal to store revision,
-// which has changed the settings, so that any rollback of that change leaves the journal ahead of the cluster.
+// which has changed the settings, so that any revert of that change leaves the journal ahead of the cluster.
 func (w *Writer) Depart(ctx context.Context, to string, revision uint64) {
 	w.movedTo.Store(&to)
 	w.wanted.Store(revision)

@@ -2,6 +2,7 @@ package journal
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -17,8 +18,8 @@ type Home struct {
 	Epoch uint64
 	// Members holds the peer address of each member, by ID. The writer's own is the one at which it runs.
 	Members map[string]string
-	// ID is the writer's member, and Origin the address that its data directory had when the process started.
-	ID, Origin string
+	// Voters lists the IDs of the voters.
+	Voters []string
 	// Has reports whether the cluster's history contains a point.
 	Has func(command.PointInTime) bool
 }
@@ -33,10 +34,18 @@ func (h Home) hasMovedSince(m *Manifest) bool {
 	return false
 }
 
-// isOutdatedCopy reports whether the writer's data comes from the host that the manifest records, and lacks a part of the backup.
-func (h Home) isOutdatedCopy(v *locationState) bool {
-	copied := h.Origin != h.Members[h.ID] && h.Origin == v.manifest.Members[h.ID]
-	return copied && v.newest() != nil && !h.Has(v.newest().Last)
+// mayBeOutdatedCopy reports whether most voters have other addresses than the manifest records, and the cluster
+// lacks a part of the backup. It rests only on stored facts, so neither a restart nor another writer changes it.
+func (h Home) mayBeOutdatedCopy(v *locationState) bool {
+	moved, stayed := 0, 0
+	for _, id := range h.Voters {
+		if was := v.manifest.Members[id]; was == h.Members[id] {
+			stayed++
+		} else if was != "" {
+			moved++
+		}
+	}
+	return moved > stayed && v.newest() != nil && !h.Has(v.newest().Last)
 }
 
 // standBy reports why the writer leaves the location alone, and returns errReload.
@@ -79,9 +88,9 @@ func (w *Writer) checkDuplicateCluster(ctx context.Context, v *locationState) er
 		return err
 	}
 	// A new timeline would make a rebuild restore the copy instead of the writes that the original has acknowledged.
-	if w.stoodBy && v.manifest != nil && home.isOutdatedCopy(v) {
-		return w.standBy(ctx, fmt.Errorf("the backup has changes from %s that the cluster at %s lacks; to continue without them, run holdfast recover --reclaim",
-			home.Origin, w.cfg.Address))
+	if moved && v.manifest != nil && home.mayBeOutdatedCopy(v) && !w.mayOverride(v.manifest) {
+		return w.standBy(ctx, errors.New("the backup has changes that this cluster lacks, from voters at other addresses; "+
+			"if this cluster is a copy, stop it; to continue without those changes, run holdfast recover --reclaim"))
 	}
 	w.stoodBy = false
 	if other == "" && evict && v.manifest != nil {

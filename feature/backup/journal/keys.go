@@ -35,6 +35,7 @@ type Identities []age.Identity
 // passed a secret key by mistake.
 func ParseRecipients(keys []string) (all Recipients, err error) {
 	for i, key := range keys {
+		//lint:ignore SA1019 Existing backups have X25519 recipients, which age.ParsePostQuantumRecipients rejects.
 		r, err := age.ParseRecipients(strings.NewReader(strings.TrimSpace(key)))
 		if err != nil || len(r) != 1 || strings.Contains(key, "#") {
 			return nil, fmt.Errorf("recipient %d is not an age public key, which starts with age1", i+1)
@@ -122,6 +123,7 @@ func (c *Catalog) EncryptedSince(now time.Time) time.Time {
 
 // NewKey generates an age key pair.
 func NewKey() (secret, public string, err error) {
+	//lint:ignore SA1019 A post-quantum key cannot be combined with the X25519 recipients that a backup has.
 	id, err := age.GenerateX25519Identity()
 	if err != nil {
 		return "", "", err

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backupcoverage"
@@ -18,9 +17,6 @@ import (
 
 // Locks follows the sessions and locks of a timeline.
 type Locks struct {
-	// Longest is the latest command.LockPause.Longest.
-	Longest time.Duration
-
 	sessions    map[string]command.Session
 	held        map[string]command.WitnessedLock // by key
 	lists       map[string]command.Record        // the holders of semaphores, by key
@@ -59,7 +55,7 @@ func (t *Locks) Observe(c *command.Change) {
 		t.sessions[strings.Clone(id)] = s
 	case rec.Key == store.SpaceSettings+command.SettingLockPause:
 		t.pause = command.DecodeLockPause(rec.Value, "")
-		t.Longest, t.pausedAt = t.pause.Longest, c.At.Revision
+		t.pausedAt = c.At.Revision
 	case rec.Key == store.SpaceSettings+command.SettingRequiredJournals:
 		t.required = nil
 		_ = json.Unmarshal(rec.Value, &t.required) // a delete has no value

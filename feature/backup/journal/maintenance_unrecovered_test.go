@@ -18,7 +18,7 @@ type recoveringSource struct {
 
 func (s recoveringSource) Backup(context.Context) (b command.Backup, _ error) {
 	if !s.recovered.Load() {
-		b.Unrecovered = []command.Loss{{Interval: command.Interval{Name: "j"}}}
+		b.Unrecovered = []command.Loss{{Name: "j"}}
 	}
 	return b, nil
 }

@@ -190,7 +190,7 @@ func (e *ConflictError) Error() string { return e.Reason }
 // Remedy returns advice on how the operator can resolve the conflict.
 func (e *ConflictError) Remedy() string {
 	if e.Overridable {
-		return "change the settings or choose another location; if this is intended, use --override"
+		return "change the settings or choose another location; if this is intended, give backup set --allow weaken-backup, or backup journal --override"
 	}
 	return "choose a new, empty location; the files in this one can still be restored"
 }

@@ -18,8 +18,11 @@ import (
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
+//lint:ignore SA1019 NewKey generates this kind of key.
+var newIdentity = age.GenerateX25519Identity
+
 func TestManifest_RejectsAnotherWriterOrAWeakerPolicy(t *testing.T) {
-	key := must(age.GenerateX25519Identity())
+	key := must(newIdentity())
 	sealed := journal.Recipients{key.Recipient()}
 	for name, test := range map[string]struct {
 		cfg     journal.Config
@@ -80,7 +83,7 @@ func TestManifest_OnlyOneOfTwoClustersThatStartTogetherWrites(t *testing.T) {
 
 func TestWriter_AdoptsLocationWithoutManifestAndKeepsEncryption(t *testing.T) {
 	runFixture(t, func(t *testing.T, s *fixture) {
-		sealed := journal.Recipients{must(age.GenerateX25519Identity()).Recipient()}
+		sealed := journal.Recipients{must(newIdentity()).Recipient()}
 		_, stop := s.follow(journal.Config{Recipients: sealed})
 		s.write(2, 2*time.Second)
 		stop()

@@ -13,8 +13,6 @@ import (
 	"testing/iotest"
 	"time"
 
-	"filippo.io/age"
-
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/backup/journal"
 	"github.com/holdfast-db/holdfast/feature/backup/journal/journaltest"
@@ -187,6 +185,27 @@ func TestReader_FallsBackToEarlierBaseIfBaseIsCorrupt(t *testing.T) {
 	})
 }
 
+func TestReplayChanges_ReadsNoBase(t *testing.T) {
+	runFixture(t, func(t *testing.T, s *fixture) {
+		span := s.recorded()
+		from, last := span.Bases[1].To, span.Last.Revision
+		r := s.open(gateway{Store: s.files, body: func(name, contents string) io.Reader {
+			if slices.ContainsFunc(span.Bases, func(base journal.File) bool { return base.Name == name }) {
+				t.Errorf("%s was read", name)
+			}
+			return strings.NewReader(contents)
+		}})
+		var revisions []uint64
+		err := r.ReplayChanges(t.Context(), journal.Point{Moment: from, Span: &span}, last, nil, func(c *command.Change) error {
+			revisions = append(revisions, c.At.Revision)
+			return nil
+		})
+		if err != nil || len(revisions) == 0 || revisions[0] != from.Revision+1 || slices.Max(revisions) != last {
+			t.Errorf("got %v and %v, want the revisions after %d up to %d", revisions, err, from.Revision, last)
+		}
+	})
+}
+
 func TestReader_ReadsOrReportsRenamedFile(t *testing.T) {
 	for _, test := range []struct {
 		rename   func(string) string
@@ -233,9 +252,9 @@ func TestReader_RejectsATimeAfterTheLastChangeUnlessConfirmed(t *testing.T) {
 
 func TestReader_DistinguishesWrongKeyFromMissingKey(t *testing.T) {
 	runFixture(t, func(t *testing.T, s *fixture) {
-		s.follow(journal.Config{Recipients: journal.Recipients{must(age.GenerateX25519Identity()).Recipient()}})
+		s.follow(journal.Config{Recipients: journal.Recipients{must(newIdentity()).Recipient()}})
 		none := s.restore(s.open(s.files), 1)
-		s.ids = journal.Identities{must(age.GenerateX25519Identity())}
+		s.ids = journal.Identities{must(newIdentity())}
 		if wrong := s.restore(s.open(s.files), 1); errors.Is(none, journal.ErrWrongKey) || !errors.Is(wrong, journal.ErrWrongKey) {
 			t.Errorf("without a key: %v; with the wrong one: %v", none, wrong)
 		}

@@ -197,6 +197,15 @@ func (r *Reader) Replay(ctx context.Context, p Point, through uint64, prefix *st
 	return info, err
 }
 
+// ReplayChanges is like Replay, but does not read the base.
+func (r *Reader) ReplayChanges(ctx context.Context, p Point, through uint64, prefix *string, fn func(*command.Change) error) error {
+	span, base, err := r.baseOf(p, through)
+	if err == nil {
+		_, err = r.walk(ctx, span, base.To, through, visitor{change: snapfile.Under(prefix, fn)})
+	}
+	return err
+}
+
 // ReplayMarked is like Replay, but marks the keys that end with their session; see snapfile.MarkEphemeral.
 func (r *Reader) ReplayMarked(ctx context.Context, p Point, through uint64, prefix *string, fn func(*command.Change) error) (snapfile.Info, error) {
 	return r.Replay(ctx, p, through, nil, snapfile.MarkEphemeral(snapfile.Under(prefix, fn)))

@@ -31,7 +31,8 @@ const stallTimeout = time.Minute
 
 // bucket is a Store for a key prefix in an S3-compatible object store.
 type bucket struct {
-	client                 *minio.Client
+	client                 atomic.Pointer[regionalClient]
+	newClient              func(region string) (*minio.Client, error)
 	location, name, prefix string
 	sending                sync.Map // the names of the files that Put is uploading
 	credentials            *credentials.Credentials
@@ -97,15 +98,17 @@ func locateBucket(location string) (Store, error) {
 
 	transport.DialContext = b.dial
 	transport.MaxIdleConnsPerHost = aheadFiles // so that a readAhead reuses its connections
-	b.client, err = minio.New(endpoint.Host, &minio.Options{
-		Creds: b.credentials, Secure: secure, Transport: transport, MaxRetries: 3,
-		Region: cmp.Or(q.Get("region"), os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
-	})
-	if err != nil {
+	b.newClient = func(region string) (*minio.Client, error) {
+		c, err := minio.New(endpoint.Host, &minio.Options{Creds: b.credentials, Secure: secure, Transport: transport, MaxRetries: 3, Region: region})
+		if err == nil {
+			// minio-go replaces AWS host names with their dual-stack forms, which VPC endpoints do not serve.
+			c.SetS3EnableDualstack(named == "" || strings.Contains(endpoint.Host, "dualstack"))
+		}
+		return c, err
+	}
+	if err := b.useRegion(cmp.Or(q.Get("region"), os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"))); err != nil {
 		return nil, err
 	}
-	// minio-go replaces AWS host names with their dual-stack forms, which VPC endpoints do not serve.
-	b.client.SetS3EnableDualstack(named == "" || strings.Contains(endpoint.Host, "dualstack"))
 	return b, nil
 }
 
@@ -159,11 +162,15 @@ func (b *bucket) Put(ctx context.Context, name string, contents *io.SectionReade
 	defer b.sending.Delete(name)
 	_ = step(ctx, writing)
 	o := minio.PutObjectOptions{SendContentMd5: true, DisableContentSha256: true, Progress: meter{ctx, writing}}
-	if _, err := b.client.PutObject(ctx, b.name, b.prefix+name, contents, contents.Size(), o); err != nil {
+	err := b.call(func(c *minio.Client) error {
+		_, err := c.PutObject(ctx, b.name, b.prefix+name, io.NewSectionReader(contents, 0, contents.Size()), contents.Size(), o)
+		return err
+	})
+	if err != nil {
 		return b.wrapError("write to", err)
 	}
 	_ = step(ctx, writing)
-	info, err := b.client.StatObject(ctx, b.name, b.prefix+name, minio.StatObjectOptions{})
+	info, err := b.client.Load().StatObject(ctx, b.name, b.prefix+name, minio.StatObjectOptions{})
 	if err == nil {
 		b.written.Store(&info)
 	}
@@ -181,7 +188,10 @@ func (b *bucket) Create(ctx context.Context, name string, contents []byte) error
 	o := minio.PutObjectOptions{SendContentMd5: true, DisableContentSha256: true}
 	o.SetMatchETagExcept("*")
 	_ = step(ctx, writing)
-	_, err := b.client.PutObject(ctx, b.name, b.prefix+name, bytes.NewReader(contents), int64(len(contents)), o)
+	err := b.call(func(c *minio.Client) error {
+		_, err := c.PutObject(ctx, b.name, b.prefix+name, bytes.NewReader(contents), int64(len(contents)), o)
+		return err
+	})
 	switch minio.ToErrorResponse(err).StatusCode {
 	case http.StatusPreconditionFailed, http.StatusConflict:
 		return fs.ErrExist
@@ -206,8 +216,8 @@ func (b *bucket) getFrom(ctx context.Context, name string, offset int64) (body i
 		_ = o.SetRange(offset, 0) // fails only for a negative range
 	}
 	var header http.Header
-	err = b.retry(ctx, reading, func() (err error) {
-		body, _, header, err = minio.Core{Client: b.client}.GetObject(ctx, b.name, b.prefix+name, o)
+	err = b.retry(ctx, reading, func(c *minio.Client) (err error) {
+		body, _, header, err = minio.Core{Client: c}.GetObject(ctx, b.name, b.prefix+name, o)
 		return err
 	})
 	if strings.HasPrefix(header.Get("Content-Range"), fmt.Sprintf("bytes %d-", offset)) {
@@ -220,7 +230,7 @@ func (b *bucket) getFrom(ctx context.Context, name string, offset int64) (body i
 func (b *bucket) isMissing(ctx context.Context, name string) bool {
 	ctx, wait := withTether(ctx)
 	defer wait()
-	_, err := b.client.StatObject(ctx, b.name, b.prefix+name, minio.StatObjectOptions{})
+	_, err := b.client.Load().StatObject(ctx, b.name, b.prefix+name, minio.StatObjectOptions{})
 	return minio.ToErrorResponse(err).StatusCode == http.StatusNotFound
 }
 
@@ -228,9 +238,9 @@ func (b *bucket) isMissing(ctx context.Context, name string) bool {
 func (b *bucket) List(ctx context.Context) (all []Object, err error) {
 	ctx, wait := withTether(ctx)
 	defer wait()
-	err = b.retry(ctx, listing, func() error {
+	err = b.retry(ctx, listing, func(c *minio.Client) error {
 		all = nil
-		for o := range b.client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: b.prefix}) {
+		for o := range c.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: b.prefix}) {
 			if o.Err != nil {
 				return o.Err
 			}
@@ -246,7 +256,7 @@ func (b *bucket) List(ctx context.Context) (all []Object, err error) {
 func (b *bucket) Delete(ctx context.Context, name string) error {
 	ctx, wait := withTether(ctx)
 	defer wait()
-	return b.wrapError("delete from", b.retry(ctx, deleting, func() error {
-		return b.client.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{})
+	return b.wrapError("delete from", b.retry(ctx, deleting, func(c *minio.Client) error {
+		return c.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{})
 	}))
 }

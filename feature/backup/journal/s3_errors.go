@@ -20,11 +20,11 @@ import (
 const retryTimeout = 20 * time.Second
 
 // retry calls request until it succeeds, fails permanently, or retryTimeout has passed.
-func (b *bucket) retry(ctx context.Context, doing activity, request func() error) error {
+func (b *bucket) retry(ctx context.Context, doing activity, request func(*minio.Client) error) error {
 	_ = step(ctx, doing)
 	began, backoff := time.Now(), retry.Backoff{Min: 200 * time.Millisecond, Max: 3 * time.Second}
 	for {
-		if err := request(); err == nil || !b.transient(err) || time.Since(began) > retryTimeout || !backoff.Wait(ctx) {
+		if err := b.call(request); err == nil || !b.transient(err) || time.Since(began) > retryTimeout || !backoff.Wait(ctx) {
 			return err
 		}
 	}

@@ -30,7 +30,7 @@ func (b *bucket) expiresAfter(ctx context.Context) (lifetime time.Duration) {
 			lifetime = min(cmp.Or(lifetime, after), after)
 		}
 	}
-	config, err := b.client.GetBucketLifecycle(ctx, b.name)
+	config, err := b.client.Load().GetBucketLifecycle(ctx, b.name)
 	if err != nil {
 		expires(last.Expiration)
 		return lifetime

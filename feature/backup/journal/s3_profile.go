@@ -29,7 +29,7 @@ type awsProfile struct {
 }
 
 func newAWSProfile(name string) *awsProfile {
-	return &awsProfile{FileAWSCredentials: credentials.FileAWSCredentials{Profile: name}}
+	return &awsProfile{Profile: name}
 }
 
 // IsExpired implements credentials.Provider.

@@ -22,7 +22,7 @@ type uploadAborter interface {
 func (b *bucket) abortUploads(ctx context.Context, before time.Time) error {
 	ctx, wait := withTether(ctx)
 	defer wait()
-	core := minio.Core{Client: b.client}
+	core := minio.Core{Client: b.client.Load().Client}
 	for keyMarker, idMarker := "", ""; ; {
 		_ = step(ctx, listing)
 		page, err := core.ListMultipartUploads(ctx, b.name, b.prefix, keyMarker, idMarker, "", 1000)

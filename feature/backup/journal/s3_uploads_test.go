@@ -28,7 +28,7 @@ func TestBucket_AbortsOnlyAbandonedUploadsOfJournalFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	b := store.(*bucket)
-	core := minio.Core{Client: b.client}
+	core := minio.Core{Client: b.client.Load().Client}
 	base := func(revision uint64) string {
 		f := File{Kind: kindBase, To: command.PointInTime{Cluster: "cafe0001", Revision: revision, Lineage: "0123456789abcdef0123456789abcdef", Time: time.Unix(0, 0)}}
 		f.name(sha256.New())
@@ -48,7 +48,7 @@ func TestBucket_AbortsOnlyAbandonedUploadsOfJournalFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 		open := map[string]bool{}
-		for u := range b.client.ListIncompleteUploads(t.Context(), b.name, "", true) {
+		for u := range b.client.Load().ListIncompleteUploads(t.Context(), b.name, "", true) {
 			open[u.Key] = true
 		}
 		if !maps.Equal(open, want) {

@@ -28,7 +28,7 @@ import (
 const (
 	segmentMagic = "HFJOURNAL 1\n"
 	// fleetsMagic replaces segmentMagic in a segment that stores a setting that requires
-	// command.LevelFleets. The layout is the same, but older versions would restore the setting and
+	// command.ProtocolFleets. The layout is the same, but older versions would restore the setting and
 	// misread it. Both lines have the same length.
 	fleetsMagic = "HFJOURNAL 2\n"
 

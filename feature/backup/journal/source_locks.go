@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/recovery"
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
@@ -43,30 +42,21 @@ func (r *Reader) sourceLocks(ctx context.Context, p Point, locks *Locks) (source
 		source.AddPause(locks.pause, read.Stamp)
 	}
 
-	var e recovery.Evidence
 	rest := r.filesAfter(read)
 	for _, f := range rest {
 		source.Reached = max(source.Reached, f.To.Revision)
 	}
-	e.Incomplete = len(rest) > 0 || r.manifest == nil
-	if e.Incomplete {
+	if len(rest) > 0 || r.manifest == nil {
 		locks, read.Stamp = later.locksBeyond(ctx, read, locks, rest)
 		source.Add(locks.Current()...)
 		source.AddPause(locks.pause, read.Stamp)
-		source.AddPause(command.LockPause{Unknown: true, Length: recovery.PauseFor(e).Length}, 0)
-		for _, s := range locks.sessions { // any of them may hold a lock that is in a gap
-			e.Longest = max(e.Longest, s.GiveUpTime())
-		}
+		source.Doubt()
 	}
 
 	for _, r := range locks.required {
 		source.Required = append(source.Required, r.Prefix)
 	}
 	source.Elsewhere = r.MetElsewhere(locks.required)
-	e.Incomplete = e.Incomplete || len(source.Elsewhere) > 0 || r.DepartureFrom(r.newest()) != nil
-	if e.Incomplete || source.Reached > 0 {
-		recovery.PauseFor(e).AddTo(&source.Pause)
-	}
 	return source
 }
 

@@ -20,7 +20,7 @@ func (w *Writer) Status() (ack command.JournalAck, stuck bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	ack = w.ack
-	ack.Level = command.Level
+	ack.Level = command.Protocol
 	first := cmp.Or(w.problems[:partAck]...)
 	ack.Problem, ack.Hung, ack.Coverage = first.text, first.hang, slices.Clone(ack.Coverage)
 	if last := len(ack.Coverage) - 1; last >= 0 && w.growing && ack.Durable.Revision > ack.Coverage[last].Last.Revision {

@@ -156,6 +156,6 @@ func (r *Reader) addLocks(ctx context.Context, report *command.Witness) error {
 	if len(bytesutil.MustJSON(locks.required)) <= reportSize { // holdfast backup journal recover restores any number
 		report.Required = locks.required
 	}
-	report.AddPause(locks.pause, locks.pausedAt, end.Stamp)
+	report.AddPause(locks.pause, locks.pausedAt)
 	return incomplete
 }

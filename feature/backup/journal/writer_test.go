@@ -298,7 +298,7 @@ func TestEncryption_WriterMergesWithoutSecretKeyButReaderNeedsIt(t *testing.T) {
 
 func TestWriter_AddsBaseOnlyWhenRecipientsChange(t *testing.T) {
 	runFixture(t, func(t *testing.T, s *fixture) {
-		lost, key := must(age.GenerateX25519Identity()), must(age.GenerateX25519Identity())
+		lost, key := must(newIdentity()), must(newIdentity())
 		for _, id := range []*age.X25519Identity{lost, key, key} {
 			_, stop := s.follow(journal.Config{Recipients: journal.Recipients{id.Recipient()}})
 			s.write(4, 35*time.Second)

@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/feature/copying/keyplan"
+	"github.com/holdfast-db/holdfast/internal/keyplan"
 )
 
 // committer writes the batches of an undo in order. It writes one batch in the background while the

@@ -4,7 +4,7 @@ import (
 	"errors"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/feature/copying/keyplan"
+	"github.com/holdfast-db/holdfast/internal/keyplan"
 )
 
 // recheck compares the key's state in v with its state at the revision of the plan. It marks the

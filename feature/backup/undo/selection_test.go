@@ -102,6 +102,7 @@ func (c compactingCluster) Propose(ctx context.Context, w command.Command) (comm
 }
 
 func TestRun_ContinuesAfterItsIndexIsCompacted(t *testing.T) {
+	useSmallBatches(t)
 	const keys = 4 * batchKeys
 	fill := func(c compactingCluster, value string) uint64 {
 		var many command.PutMany

@@ -15,13 +15,11 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/feature/copying/keyplan"
+	"github.com/holdfast-db/holdfast/internal/keyplan"
 )
 
 // Reader reads a node's state.
-type Reader interface {
-	Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error)
-}
+type Reader = command.ViewReader
 
 // Cluster gives access to a node with the permissions of the client that requested the undo.
 type Cluster interface {
@@ -67,11 +65,14 @@ type Request struct {
 	MaxSteps uint64
 }
 
-// These limits bound the size of one transaction.
+// These limits bound the size of each transaction after the first.
 const (
 	batchKeys  = 1024
 	batchBytes = 512 << 10
 )
+
+// firstBatch limits the first transaction. It has room for a deploy, so that no reader sees half of its rollback.
+var firstBatch = keyplan.Size{Keys: command.MaxDeployKeys, Bytes: command.MaxDeployBytes}
 
 // item holds the state of one key while the undo processes it.
 type item struct {
@@ -112,6 +113,7 @@ type run struct {
 	// batch is being filled, while sent is being committed.
 	batch, sent    []item
 	size, sentSize keyplan.Size
+	limit          keyplan.Size // of size
 	current        *currentCursor
 	matched        bool      // some change was selected
 	others         authorSet // authors of the unselected changes in the range
@@ -126,6 +128,7 @@ func Run(ctx context.Context, c Cluster, req Request, report Report) (command.Un
 		cluster:   c,
 		committer: committer{cluster: c, planned: req.Index},
 		report:    report,
+		limit:     firstBatch,
 		current:   readCurrent(ctx, c, req.Prefix, req.Index),
 	}
 	defer r.current.stop()
@@ -273,7 +276,8 @@ func (r *run) add(ctx context.Context, it item) error {
 	if it.now != nil {
 		it.now.Value = nil // the batch limit counts only values to be written
 	}
-	if !r.size.Fits(size, keyplan.Size{Keys: batchKeys, Bytes: batchBytes}) {
+	if !r.size.Fits(size, r.limit) {
+		r.limit = keyplan.Size{Keys: batchKeys, Bytes: batchBytes}
 		if err := r.flush(ctx); err != nil {
 			return err
 		}

@@ -22,6 +22,13 @@ func contents(t *testing.T, c Cluster, revision uint64) string {
 	return strings.Join(all, " ")
 }
 
+// useSmallBatches makes the first batch as small as the others.
+func useSmallBatches(t *testing.T) {
+	was := firstBatch
+	firstBatch.Keys, firstBatch.Bytes = batchKeys, batchBytes
+	t.Cleanup(func() { firstBatch = was })
+}
+
 func TestRun_KeepsWritesByOtherAuthors(t *testing.T) {
 	me, other := command.UUID{1}.OfWorkload("me"), command.UUID{2}.OfWorkload("other")
 	for name, test := range map[string]struct {
@@ -75,6 +82,21 @@ func TestRun_KeepsWritesByOtherAuthors(t *testing.T) {
 	}
 }
 
+func TestRun_RollsBackTheLargestDeployInOneRevision(t *testing.T) {
+	for keys, want := range map[int]uint64{command.MaxDeployKeys: 1, command.MaxDeployKeys + batchKeys + 1: 3} {
+		c := journaltest.NewCluster(t, "c")
+		var many command.PutMany
+		for i := range keys {
+			many.KVs = append(many.KVs, command.KV{Key: fmt.Sprintf("%05d", i), Value: []byte("old")})
+		}
+		r := Request{To: c.Do(&many), Index: c.Do(&command.DeleteTree{}), Force: true, Apply: true}
+		r.Past = History(t.Context(), c, "", r.To, false)
+		if sum, err := Run(t.Context(), c, r, discard); err != nil || sum.Created != uint64(keys) || c.Revision() != r.Index+want {
+			t.Errorf("%d keys: %+v in %d revisions, %v", keys, sum, c.Revision()-r.Index, err)
+		}
+	}
+}
+
 // racingCluster is a cluster on which another client writes a key just before each transaction.
 type racingCluster struct{ *journaltest.Cluster }
 
@@ -84,6 +106,7 @@ func (c racingCluster) Propose(ctx context.Context, w command.Command) (command.
 }
 
 func TestRun_ResumesAfterInterruptionAndKeepsConcurrentWrites(t *testing.T) {
+	useSmallBatches(t)
 	c := racingCluster{journaltest.NewCluster(t, "c")}
 	var many command.PutMany
 	for i := range 3 * batchKeys {
@@ -148,6 +171,7 @@ func TestRun_DecidesAlikeWhenItOmitsSteps(t *testing.T) {
 }
 
 func TestRun_ListsAKeyThatChangesAfterTheFirstBatch(t *testing.T) {
+	useSmallBatches(t)
 	c := journaltest.NewCluster(t, "c")
 	var many command.PutMany
 	for i := range 3 * batchKeys {

@@ -14,7 +14,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/feature/copying/keyplan"
+	"github.com/holdfast-db/holdfast/internal/keyplan"
 	"github.com/holdfast-db/holdfast/internal/mirrorscope"
 )
 

@@ -150,7 +150,7 @@ func TestPlan_FailsAfterAnyChangeOfItsKeys(t *testing.T) {
 
 func TestPlan_OfASnapshotIgnoresChangesOfTheSource(t *testing.T) {
 	c := newCluster(t, "a/x=1")
-	r := Request{CopyRequest: command.CopyRequest{From: "a/", To: "b/", Recurse: true}, Snapshot: true, CheckKey: func(string) error { return nil }}
+	r := Request{From: "a/", To: "b/", Recurse: true, Snapshot: true, CheckKey: func(string) error { return nil }}
 	var s Step
 	err := c.read(func(v command.View) (err error) { s, err = r.Plan(v); return err })
 	c.apply(&command.PutMany{KVs: []command.KV{{Key: "a/x", Value: []byte("2")}, {Key: "a/y"}}})
@@ -206,7 +206,7 @@ func TestPlan_DropsOnlyAPlainFolderMarkerAtTheTopLevel(t *testing.T) {
 	c := newCluster(t, "a/x=1")
 	c.apply(&command.PutMany{KVs: []command.KV{{Key: "a/", Flags: 42}}})
 	errEmpty := errors.New("empty key")
-	r := Request{CopyRequest: command.CopyRequest{From: "a/", Recurse: true}, Move: true, CheckKey: func(key string) error {
+	r := Request{From: "a/", Recurse: true, Move: true, CheckKey: func(key string) error {
 		if key == "" {
 			return errEmpty
 		}

@@ -91,7 +91,7 @@ func TestPlan_FindsObstaclesOfLaterStepsBeforeTheFirst(t *testing.T) {
 		return nil
 	}
 	for to, want := range map[string]error{"b/": command.ErrKeyLocked, "longer/": errTooLong, "c/": nil} {
-		r := Request{CopyRequest: command.CopyRequest{From: "a/", To: to, Recurse: true, InSteps: true, Overwrite: true}, CheckKey: checkKey}
+		r := Request{From: "a/", To: to, Recurse: true, InSteps: true, Overwrite: true, CheckKey: checkKey}
 		if err := c.read(func(v command.View) error { _, err := r.Plan(v); return err }); !errors.Is(err, want) {
 			t.Errorf("to %s: got %v, want %v", to, err, want)
 		}
@@ -102,7 +102,7 @@ func TestChangedDuringLastStep_SeesWritesAfterThePlan(t *testing.T) {
 	for _, move := range []bool{false, true} {
 		for key, want := range map[string]bool{"other": false, "a/0": true, "a/new": true} {
 			c := newLargeCluster(t)
-			r := Request{CopyRequest: command.CopyRequest{From: "a/", To: "b/", Recurse: true, InSteps: true}, Move: move}
+			r := Request{From: "a/", To: "b/", Recurse: true, InSteps: true, Move: move}
 			first, _ := c.step(r.CopyRequest, move)
 			r.After, r.Progress = first.After, first.Progress
 			last, err := c.plan(r.CopyRequest, move)

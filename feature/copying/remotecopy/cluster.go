@@ -106,7 +106,7 @@ func (c *Cluster) Own(ctx context.Context, m command.Mirror) error {
 }
 
 // Release implements Target.
-func (c *Cluster) Release(ctx context.Context, id string, pauseLocks bool) error {
-	_, err := c.call(ctx, Request{Release: id, PauseLocks: pauseLocks})
+func (c *Cluster) Release(ctx context.Context, id string) error {
+	_, err := c.call(ctx, Request{Release: id, PauseLocks: true})
 	return err
 }

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/feature/copying/keyplan"
+	"github.com/holdfast-db/holdfast/internal/keyplan"
 )
 
 // batchLimit makes a batch fill one Raft log entry.

@@ -41,7 +41,7 @@ func readMirrorCoverage(ctx context.Context, s *Snapshot, info Info) (mirrorCove
 	}
 	from := ""
 	for range len(info.Mirrors) + 1 {
-		p, err := s.read(ctx, Query{Range: Range{From: from}, Limit: 1})
+		p, err := s.read(ctx, Query{From: from, Limit: 1})
 		c.narrower = len(p.Items) == 0
 		if err != nil || c.narrower {
 			return c, err
@@ -131,10 +131,10 @@ type MirrorGaps struct {
 	Contains func(key string) bool
 }
 
-// FindMirrorGaps returns the gaps of a store, or nil if none is known. If the store is an edge, it asks unfinished instead.
-func FindMirrorGaps(ctx context.Context, store Store, unfinished func() bool) *MirrorGaps {
+// FindMirrorGaps returns the gaps of a store, or nil if none is known. If the store is an edge, it relies on unfinished instead.
+func FindMirrorGaps(ctx context.Context, store Store, unfinished bool) *MirrorGaps {
 	info, err := store.Info(ctx)
-	if errors.As(err, new(atEdge)) && unfinished() {
+	if errors.As(err, new(atEdge)) && unfinished {
 		return &MirrorGaps{Unfinished: true, Contains: func(string) bool { return true }}
 	}
 	if err != nil || len(info.Mirrors) == 0 {

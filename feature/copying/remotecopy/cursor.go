@@ -70,7 +70,7 @@ func (i *Info) origins() []Origin {
 			if both, ok := here.Intersect(i.Scope); ok {
 				all = append(all, Origin{
 					Under: both.Prefix[len(i.Scope.Prefix):], Cluster: o.Cluster,
-					Scope: command.Scope{Prefix: o.Prefix + both.Prefix[len(here.Prefix):], Except: both.Except},
+					Prefix: o.Prefix + both.Prefix[len(here.Prefix):], Except: both.Except,
 				})
 			}
 		}

@@ -61,11 +61,11 @@ func (d *differ) all(ctx context.Context) error {
 // the bound at which the page ends, or "" after the last page.
 func (d *differ) parts(ctx context.Context, from string) (end string, err error) {
 	noFlags := d.lacking&command.AttrFlags != 0
-	ours, err := d.from.read(ctx, Query{Range: Range{From: from}, Split: true, NoFlags: noFlags})
+	ours, err := d.from.read(ctx, Query{From: from, Split: true, NoFlags: noFlags})
 	if err != nil {
 		return "", err
 	}
-	theirs, err := d.to.read(ctx, Query{Range: Range{From: from}, Match: ours.Parts, NoFlags: noFlags, ListTTLs: d.rewriteTTLs})
+	theirs, err := d.to.read(ctx, Query{From: from, Match: ours.Parts, NoFlags: noFlags, ListTTLs: d.rewriteTTLs})
 	if err != nil {
 		return "", err
 	}

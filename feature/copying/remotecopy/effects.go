@@ -135,11 +135,8 @@ func (e *targetEffects) ofNames(ctx context.Context, from *Snapshot, planKeys Ke
 		part.Effects = slices.DeleteFunc(part.Effects, func(o command.Effect) bool {
 			return !command.EffectKinds{command.EffectExpose, command.EffectWithdraw, command.EffectWeakenBackup}.Has(o.Kind)
 		})
-		if err != nil { // The job itself reports the keys that the target rejects.
-			part.Unchecked = err.Error()
-		}
 		e.plan.Merge(part)
-		return ctx.Err()
+		return err
 	}
 	if spec.Kind == command.JobMirror {
 		return examine(nil)

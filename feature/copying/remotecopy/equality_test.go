@@ -27,10 +27,8 @@ func (n *testNode) wantContent(want command.Content) {
 	}
 }
 
-// setLevel gives the cluster a member with the given protocol version.
-func (n *testNode) setLevel(level uint32) {
-	n.do(&command.MemberSet{Member: command.Member{ID: "n-1", Name: "n", Role: command.RoleVoter, Level: level}})
-}
+// setProtocol makes the node play a cluster of the given protocol version.
+func (n *testNode) setProtocol(protocol uint32) { n.lacksTTLs.Store(protocol < command.ProtocolFleets) }
 
 var (
 	permanent = command.Content{Value: []byte("v")}
@@ -39,13 +37,13 @@ var (
 )
 
 func TestSend_ComparesLifetimes(t *testing.T) {
-	const older = command.LevelExpiry
+	const older = command.ProtocolExpiry
 	for _, c := range []struct {
-		name               string
-		mode               command.SendMode
-		from, to, want     command.Content
-		fromLevel, toLevel uint32
-		results            string
+		name                     string
+		mode                     command.SendMode
+		from, to, want           command.Content
+		fromProtocol, toProtocol uint32
+		results                  string
 	}{
 		{"move to a copy that expires", command.ModeMove, permanent, expiring, expiring, 0, 0, "conflict:k"},
 		{"move to a held copy", command.ModeMove, permanent, held, held, 0, 0, "conflict:k"},
@@ -61,9 +59,9 @@ func TestSend_ComparesLifetimes(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			a, b := newNode(t, "a"), newNode(t, "b")
-			for n, level := range map[*testNode]uint32{a: c.fromLevel, b: c.toLevel} {
-				if level != 0 {
-					n.setLevel(level)
+			for n, protocol := range map[*testNode]uint32{a: c.fromProtocol, b: c.toProtocol} {
+				if protocol != 0 {
+					n.setProtocol(protocol)
 				}
 			}
 			a.putContent(c.from)
@@ -83,7 +81,7 @@ func TestSend_DoesNotTrustTheHashesOfAnOlderTarget(t *testing.T) {
 	a, b := newNode(t, "a"), newNode(t, "b")
 	a.putContent(permanent)
 	b.putContent(expiring)
-	b.setLevel(command.LevelExpiry)
+	b.setProtocol(command.ProtocolExpiry)
 	older := &Cluster{Call: func(ctx context.Context, r *Request) (*Reply, error) {
 		reply, err := b.under("").Call(ctx, r)
 		for i := range reply.Page.Same {
@@ -115,20 +113,20 @@ func TestMirror_AddsTTLsAfterUpgradeOrNamesTheirLoss(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			a, b := newNode(t, "a"), newNode(t, "b")
 			a.putContent(expiring)
-			b.setLevel(command.LevelExpiry)
+			b.setProtocol(command.ProtocolExpiry)
 			from, to := a.under(""), b.under("")
 			must(t, Establish(t.Context(), command.Mirror{ID: "m"}, from, to, false))
 			startMirror(t, from, to)
 			<-time.After(time.Minute)
 			b.wantContent(permanent)
 			if upgraded {
-				b.setLevel(command.LevelFleets)
+				b.setProtocol(command.ProtocolFleets)
 				<-time.After(time.Minute)
 				b.wantContent(expiring)
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			m := &Mirror{ID: "m", From: from, To: to, Retry: forever, Counter: &Counter{}, Switch: true}
+			m := &Mirror{ID: "m", From: from, To: to, Retry: forever, Counter: &Counter{}, Switch: true, AcceptLosses: true}
 			must(t, m.Run(ctx))
 			if strings.Contains(m.Losses(), `: 1, such as "k"`) == upgraded {
 				t.Errorf("upgraded: %v, losses: %q", upgraded, m.Losses())

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/recovery"
 )
 
 // A mirror copies neither locks nor required journals. When its target becomes writable, the target
@@ -17,10 +16,8 @@ import (
 
 // readGuarantees sets LockPause and Journaled.
 func (i *Info) readGuarantees(v command.View) error {
-	pause, _, pauseErr := command.ReadLockPause(v)
-	i.LockPause = pause.Longest
 	if command.HasUsedSessions(v) {
-		i.LockPause = recovery.PauseFor(recovery.Evidence{Longest: pause.Longest}).Length
+		i.LockPause = command.MinLockPause
 	}
 	required, _, err := command.ReadJournalRequirements(v)
 	for _, r := range required {
@@ -28,7 +25,7 @@ func (i *Info) readGuarantees(v command.View) error {
 			i.Journaled = append(i.Journaled, both.Prefix[len(i.Scope.Prefix):])
 		}
 	}
-	return cmp.Or(pauseErr, err)
+	return err
 }
 
 // lockInUse returns the value of Snapshot.LockInUse.
@@ -49,8 +46,8 @@ func (c *call) lockInUse(ctx context.Context) (name *string, err error) {
 	return name, err
 }
 
-// checkFencing adds a note to Losses if the target would issue lower fencing tokens than the source may have.
-// A strict switchover fails instead. The mirror cannot advance the revisions itself, because that needs an
+// checkFencing returns an error if the target would issue lower fencing tokens than the source may have, or adds
+// a note to Losses if that is accepted. The mirror cannot advance the revisions itself, because that needs an
 // operator's rights, and pauses all locks at the target.
 func (m *Mirror) checkFencing(ctx context.Context) error {
 	from, err := m.from.Info(ctx)
@@ -62,8 +59,8 @@ func (m *Mirror) checkFencing(ctx context.Context) error {
 	if err != nil || note == "" {
 		return err
 	}
-	if m.Strict {
-		return command.ErrInvalidJob.With("%s, and switch again; otherwise switch with --yes", note)
+	if !m.AcceptLosses || m.KeepLocks {
+		return command.ErrInvalidJob.With("%s, and switch again; otherwise switch with --allow break-lock", note)
 	}
 	m.addLoss(note)
 	return nil
@@ -80,20 +77,16 @@ func fencingLoss(from, to *Info) string {
 
 // describePause says how the target protects the source's locks after a switchover.
 func (m *Mirror) describePause() string {
-	switch prefix := m.toInfo.Scope.Prefix; {
-	case m.cursor.LockPause == 0:
+	if m.cursor.LockPause == 0 {
 		return "the target cannot pause locks, so stop all holders and waiters at the source before you let clients in"
-	case m.PauseLocks:
-		return fmt.Sprintf("locks under %q stay paused until you run holdfast operator lock-pause end at the target; first stop all holders and waiters at the source",
-			prefix)
-	default:
-		return fmt.Sprintf("locks under %q are paused for %v at the target; by then, stop all holders and waiters at the source", prefix, m.cursor.LockPause)
 	}
+	return fmt.Sprintf("locks under %q stay paused until you run holdfast operator lock-pause end at the target; first stop all holders and waiters at the source",
+		m.toInfo.Scope.Prefix)
 }
 
 // sourceGuarantees returns the guarantees that the target should store with the cursor.
 func (m *Mirror) sourceGuarantees() command.SourceGuarantees {
-	if !m.toInfo.TTLs { // a target below command.LevelFleets would drop them
+	if !m.toInfo.TTLs { // a target below command.ProtocolFleets would drop them
 		return command.SourceGuarantees{}
 	}
 	return command.SourceGuarantees{LockPause: m.fromInfo.LockPause, Journaled: len(m.fromInfo.Journaled) > 0, Ephemeral: m.ephemeral.Load()}
@@ -103,7 +96,7 @@ func (m *Mirror) sourceGuarantees() command.SourceGuarantees {
 // Such a source may have granted a lock since it was last read. The cursor remembers the longest pause so far.
 func (m *Mirror) assumeLockPause() {
 	if !m.fromInfo.TTLs {
-		m.fromInfo.LockPause = recovery.PauseFor(recovery.Evidence{Longest: max(m.fromInfo.LockPause, m.cursor.LockPause)}).Length
+		m.fromInfo.LockPause = max(m.fromInfo.LockPause, m.cursor.LockPause, command.MinLockPause)
 	}
 }
 
@@ -171,7 +164,7 @@ func (m *Mirror) handOverGuarantees(ctx context.Context) (err error) {
 	if m.fromInfo, err = m.from.Info(ctx); err != nil {
 		return err
 	}
-	m.fromInfo.LockPause = recovery.PauseFor(recovery.Evidence{Longest: max(m.fromInfo.LockPause, known)}).Length
+	m.fromInfo.LockPause = max(m.fromInfo.LockPause, known, command.MinLockPause)
 	if !m.locked {
 		m.fromInfo.LockPause = 0
 	}

@@ -21,6 +21,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/httpwire/route"
+	"github.com/holdfast-db/holdfast/internal/tlsfiles"
 	"github.com/holdfast-db/holdfast/internal/util/netdial"
 )
 
@@ -85,7 +86,7 @@ func NewLink(e command.Endpoint, n Network) (*Link, error) {
 	l := &Link{Endpoint: e, hosts: hosts, reason: n.Reason, purpose: n.Purpose}
 	dial := func(ctx context.Context, address string) (net.Conn, error) { return n.dial(ctx, address, stall) }
 	l.client = &http.Client{
-		Transport: &http.Transport{
+		Transport: tlsfiles.Transport(&http.Transport{
 			DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
 				conn, err := netdial.Race(ctx, address, dial)
 				if err != nil {
@@ -94,7 +95,7 @@ func NewLink(e command.Endpoint, n Network) (*Link, error) {
 				return &monitoredConn{Conn: conn, link: l}, nil
 			},
 			TLSClientConfig: conf, MaxIdleConnsPerHost: 2 * batchesInFlight, IdleConnTimeout: stallTimeout / 2,
-		},
+		}),
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }, // a redirect would leak the token
 	}
 	return l, nil
@@ -103,9 +104,6 @@ func NewLink(e command.Endpoint, n Network) (*Link, error) {
 // Interruptions returns a number that is never 0, and grows whenever a server may have been restarted or restored: when
 // it drops a connection, when a request fails, and when Interrupt is called.
 func (l *Link) Interruptions() uint64 { return 1 + l.interruptions.Load() }
-
-// HTTPClient returns a client with the link's TLS settings. It adds no token.
-func (l *Link) HTTPClient() *http.Client { return l.client }
 
 // Interrupt records another sign that a server may have been restarted or restored.
 func (l *Link) Interrupt() { l.interruptions.Add(1) }

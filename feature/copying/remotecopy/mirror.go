@@ -41,9 +41,9 @@ const (
 type Target interface {
 	Store
 	// Own assigns the store's keys to the mirror m, which makes them read-only for other clients.
-	// Release makes them writable again; pauseLocks is as in command.MirrorSet.
+	// Release makes them writable again, and pauses the locks that the source may have granted.
 	Own(ctx context.Context, m command.Mirror) error
-	Release(ctx context.Context, id string, pauseLocks bool) error
+	Release(ctx context.Context, id string) error
 }
 
 // targetMirrored returns the error for a job whose target already belongs to the mirror m.
@@ -119,10 +119,10 @@ type Mirror struct {
 	// Switch requests a switchover. As soon as a comparison finds both sides equal, Run makes the
 	// target writable for other clients and returns.
 	Switch bool
-	// Strict makes the switchover fail if a key would lose its session, lease or TTL, or if a lock is in use.
-	Strict bool
-	// PauseLocks is as in command.MirrorSet.
-	PauseLocks bool
+	// AcceptLosses lets the switchover proceed although a key loses its session, lease or TTL, or a lock is in use.
+	AcceptLosses bool
+	// KeepLocks limits AcceptLosses to keys that are no locks.
+	KeepLocks bool
 	// AllowEmpty lets the mirror delete the last few keys when Consul or etcd lists none.
 	AllowEmpty bool
 	// Last is the lag that the previous run reported. Until the target responds, the lag is counted
@@ -462,6 +462,7 @@ func (m *Mirror) findLosses(ctx context.Context, reject bool) error {
 	var (
 		count uint64
 		first string
+		held  bool // a key that loses its session is a lock
 	)
 	m.ending, m.fromInfo.LockPause = nil, max(m.fromInfo.LockPause, from.LockPause)
 	err = (&Task{}).eachSelected(ctx, from, func(items []Item) error {
@@ -470,7 +471,7 @@ func (m *Mirror) findLosses(ctx context.Context, reject bool) error {
 			if items[i].Ephemeral {
 				m.ending = append(m.ending, strings.Clone(items[i].Key))
 			} else if items[i].outlived(m.toInfo.lacking()) {
-				count, first = count+1, cmp.Or(first, m.toInfo.Scope.Prefix+items[i].Key)
+				count, first, held = count+1, cmp.Or(first, m.toInfo.Scope.Prefix+items[i].Key), held || items[i].Locked
 			}
 		}
 		return nil
@@ -478,6 +479,8 @@ func (m *Mirror) findLosses(ctx context.Context, reject bool) error {
 	if err != nil {
 		return err
 	}
+	breaksLock := held || len(m.ending) > 0 || from.LockInUse != nil
+	reject = reject || (m.KeepLocks && breaksLock)
 
 	var effects, notes []string
 	if n := len(m.ending); n > 0 {
@@ -493,7 +496,7 @@ func (m *Mirror) findLosses(ctx context.Context, reject bool) error {
 	if key := from.LockInUse; key != nil && !m.locked {
 		if reject {
 			return command.ErrInvalidJob.With("the source has locks that are reserved for an earlier holder or have waiters (such as %q), and they could get a second holder: "+
-				"stop their clients and switch again once the locks are free, switch with --yes, or resume the job to keep mirroring", *key)
+				"stop their clients and switch again once the locks are free, switch with --allow break-lock, or resume the job to keep mirroring", *key)
 		}
 		m.locked = true
 		notes = append(notes, fmt.Sprintf("the source has locks that are reserved for an earlier holder or have waiters, such as %q", *key))
@@ -501,7 +504,7 @@ func (m *Mirror) findLosses(ctx context.Context, reject bool) error {
 
 	if reject && len(effects) > 0 {
 		return command.ErrInvalidJob.With("the switchover would %s, and their locks could get a second holder: "+
-			"stop their clients and switch again, switch with --yes, or resume the job to keep mirroring", strings.Join(effects, " and "))
+			"stop their clients and switch again, switch with --allow break-lock,lifetime, or resume the job to keep mirroring", strings.Join(effects, " and "))
 	}
 	m.losses.Store(new(strings.Join(notes, "; ")))
 	return nil
@@ -516,7 +519,7 @@ func (m *Mirror) switchOver(ctx context.Context) (done bool, err error) {
 		m.requestResync("%d keys differed at the switchover; check whether clients still write to the source", n)
 		return false, nil
 	}
-	if err := m.findLosses(ctx, m.Strict); err != nil {
+	if err := m.findLosses(ctx, !m.AcceptLosses); err != nil {
 		return false, err
 	}
 	if err := m.checkFencing(ctx); err != nil {
@@ -528,7 +531,7 @@ func (m *Mirror) switchOver(ctx context.Context) (done bool, err error) {
 	if err := m.deleteEphemeral(ctx); err != nil {
 		return false, err
 	}
-	err = m.Retry(ctx, func() error { return m.To.Release(ctx, m.ID, m.PauseLocks) })
+	err = m.Retry(ctx, func() error { return m.To.Release(ctx, m.ID) })
 	if err == nil && m.locked {
 		m.addLoss(m.describePause())
 	}

@@ -206,7 +206,7 @@ func TestEstablish_ForwardsWritesToFullSourcePrefix(t *testing.T) {
 // unreleasable is a target at which a switchover stops before its last step.
 type unreleasable struct{ *Cluster }
 
-func (unreleasable) Release(context.Context, string, bool) error { return command.ErrInvalidJob }
+func (unreleasable) Release(context.Context, string) error { return command.ErrInvalidJob }
 
 func TestMirror_RecoversFromASwitchoverInterruptedAfterItsDeletes(t *testing.T) {
 	for _, resumed := range []bool{true, false} {
@@ -217,7 +217,7 @@ func TestMirror_RecoversFromASwitchoverInterruptedAfterItsDeletes(t *testing.T) 
 			a.do(&command.Put{Key: "member", Value: []byte("2"), Mode: command.PutAcquire, Session: "s"})
 			must(t, Establish(t.Context(), command.Mirror{ID: "m"}, a.under(""), b.under(""), false))
 			switchOver := func(to Target, want error) {
-				m := &Mirror{ID: "m", From: a.under(""), To: to, Retry: forever, Counter: &Counter{}, Switch: true}
+				m := &Mirror{ID: "m", From: a.under(""), To: to, Retry: forever, Counter: &Counter{}, Switch: true, AcceptLosses: true}
 				if err := m.Run(t.Context()); !errors.Is(err, want) || m.Counter.Counts().Unsettled() > 0 || !strings.Contains(m.Losses(), "member") {
 					t.Errorf("%v, %+v, %q", err, m.Counter.Counts(), m.Losses())
 				}
@@ -232,6 +232,24 @@ func TestMirror_RecoversFromASwitchoverInterruptedAfterItsDeletes(t *testing.T) 
 			}
 			switchOver(b.under(""), nil)
 			switchOver(b.under(""), nil) // as if the last run had stopped before it reported the release
+		})
+	}
+}
+
+func TestMirror_KeepsLocksIfOnlyLifetimesMayChange(t *testing.T) {
+	for locked, want := range map[bool]error{true: command.ErrInvalidJob, false: nil} {
+		synctest.Test(t, func(t *testing.T) {
+			a, b := newNode(t, "a"), newNode(t, "b")
+			a.put("plain=1")
+			if locked {
+				a.do(&command.SessionCreate{Session: command.Session{ID: "s"}})
+				a.do(&command.Put{Key: "lock", Mode: command.PutAcquire, Session: "s"})
+			}
+			must(t, Establish(t.Context(), command.Mirror{ID: "m"}, a.under(""), b.under(""), false))
+			m := &Mirror{ID: "m", From: a.under(""), To: b.under(""), Retry: forever, Counter: &Counter{}, Switch: true, AcceptLosses: true, KeepLocks: true}
+			if err := m.Run(t.Context()); !errors.Is(err, want) {
+				t.Errorf("locked: %v, error: %v", locked, err)
+			}
 		})
 	}
 }

@@ -29,6 +29,8 @@ type testNode struct {
 	wire  atomic.Int64
 	// before, if set, is called before each request is served.
 	before func(*Request)
+	// lacksTTLs makes the node describe itself as a cluster below command.ProtocolFleets does.
+	lacksTTLs atomic.Bool
 }
 
 func newNode(t *testing.T, id string) *testNode {
@@ -129,6 +131,7 @@ func (n *testNode) under(prefix string, except ...string) *Cluster {
 		}
 		reply, err := s.Serve(ctx, r)
 		if err == nil {
+			reply.Info.TTLs = reply.Info.TTLs && !n.lacksTTLs.Load()
 			got.Items, err = n.carry(Encode(reply, reply.Items), got)
 		}
 		return got, err

@@ -13,7 +13,7 @@ import (
 const manyLost = 10
 
 // checkNotRebuilt stops a mirror whose source has lost keys in a rebuild, a restore or a
-// rollback, so that a resync does not delete their only copy. The identity check cannot catch this case,
+// disk revert, so that a resync does not delete their only copy. The identity check cannot catch this case,
 // because a restored cluster keeps its identity, and so may a rebuilt Consul or etcd cluster.
 //
 // The argument from is the snapshot that the resync would copy.
@@ -29,7 +29,7 @@ func (m *Mirror) checkNotRebuilt(ctx context.Context, from *Snapshot) error {
 		return m.checkNotEmptied(ctx, from)
 	}
 	lost, kept, err := m.countLost(ctx, from, func(string) {})
-	// An older release does not report its oldest revision, so its compactions look like rollbacks.
+	// An older release does not report its oldest revision, so its compactions look like disk reverts.
 	certain := wentBack && (m.fromInfo.Index != 0 || m.fromInfo.Oldest != 0 || m.fromInfo.TTLs)
 	switch {
 	case err != nil:
@@ -170,7 +170,7 @@ func (m *Mirror) sourceSetbacks(ctx context.Context) (wentBack, interrupted bool
 	} else if !errors.Is(err, command.ErrCompacted) {
 		return false, false, err
 	}
-	// Compaction is the only harmless reason why history does not continue, but it also hides a rollback.
+	// Compaction is the only harmless reason why history does not continue, but it also hides a disk revert.
 	source, err := m.from.Info(ctx)
 	return source.Restored > reached || source.Oldest <= reached, true, err
 }

@@ -34,10 +34,10 @@ func TestMirror_KeepsTheNewerCopyIfSourceLostKeys(t *testing.T) {
 		{name: "with all keys", history: "a=1 b=1 c=1", want: "a=1 b=1 c=1"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			source, rolledBack, target := newNode(t, "a"), newNode(t, "a"), newNode(t, "b")
+			source, reverted, target := newNode(t, "a"), newNode(t, "a"), newNode(t, "b")
 			source.put(newer)
 			for pair := range strings.FieldsSeq(c.history) {
-				rolledBack.put(pair)
+				reverted.put(pair)
 			}
 			must(t, Establish(t.Context(), command.Mirror{ID: "m"}, source.under(""), target.under(""), false))
 			_, _ = runBriefly(t, source.under(""), target.under(""))
@@ -46,11 +46,11 @@ func TestMirror_KeepsTheNewerCopyIfSourceLostKeys(t *testing.T) {
 					if r.Snapshot != nil {
 						return nil, command.ErrInvalidJob
 					}
-					return rolledBack.under("").Call(ctx, r)
+					return reverted.under("").Call(ctx, r)
 				}}, target.under(""))
 			}
 			for run := range 2 { // resuming the job does not change the outcome
-				note, err := runBriefly(t, rolledBack.under(""), target.under(""))
+				note, err := runBriefly(t, reverted.under(""), target.under(""))
 				if errors.Is(err, command.ErrInvalidJob) != (c.want == newer) || (run == 0 && c.want != newer && !strings.Contains(note, "--rev")) {
 					t.Errorf("%s: the mirror ended with %v and the note %q", c.name, err, note)
 				}

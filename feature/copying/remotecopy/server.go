@@ -22,8 +22,8 @@ const MaxExcept = 64
 // Node is the interface to the cluster member that a Server runs in. Its methods are a subset of
 // http.Node.
 type Node interface {
+	command.ViewReader
 	Propose(ctx context.Context, c command.Command) (command.Result, error)
-	Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error)
 	Watch(t command.Target) (changed <-chan struct{}, stop func())
 }
 
@@ -80,7 +80,7 @@ func (s *Server) Serve(ctx context.Context, r *Request) (reply *Reply, err error
 	case r.Own != nil:
 		err = c.setMirror(ctx, command.MirrorSet{Mirror: *r.Own})
 	case r.Release != "":
-		err = c.setMirror(ctx, command.MirrorSet{Mirror: command.Mirror{ID: r.Release}, Release: true, PauseLocks: r.PauseLocks})
+		err = c.setMirror(ctx, command.MirrorSet{Mirror: command.Mirror{ID: r.Release}, Release: true, PauseLocks: true})
 	default:
 		reply.Info, err = c.info(ctx, r.Stale)
 	}
@@ -173,13 +173,9 @@ func (c *call) info(ctx context.Context, stale bool) (info Info, err error) {
 		o = readStale
 	}
 	err = c.view(ctx, o, func(v command.View) error {
-		members, err := v.Members()
-		if err != nil {
-			return err
-		}
 		mirrors, err := Mirrors(v)
 		mirrors = slices.DeleteFunc(mirrors, func(m Owned) bool { return !m.Overlaps(c.scope) })
-		info = Info{Cluster: v.Cluster().ID, Scope: c.scope, Revision: v.Revision(), MaxValue: c.MaxValue, Mirrors: mirrors}
+		info = Info{Cluster: v.Cluster().ID, Scope: c.scope, Revision: v.Revision(), MaxValue: c.MaxValue, Mirrors: mirrors, TTLs: true}
 		released, _, _ := mirrorscope.ReadReleasedMirrors(v) // only a warning depends on them
 		info.Released = slices.DeleteFunc(released, func(m mirrorscope.ReleasedMirror) bool { return !m.Overlaps(c.scope) })
 		info.Oldest, info.Restored = v.OldestRevision(), v.Restored()
@@ -187,7 +183,6 @@ func (c *call) info(ctx context.Context, stale bool) (info Info, err error) {
 			_, began := member.LastRecovery()
 			info.Began, info.Outages = began.UnixNano(), member.Outages()
 		}
-		info.TTLs = command.AllSupport(members, command.LevelFleets)
 		if c.Anonymous != nil {
 			if who, err := c.Anonymous(v); err == nil { // Otherwise no request without a token succeeds.
 				_, uniform := who.Uniform(acl.Read, acl.Key, c.scope.Prefix)
@@ -219,16 +214,4 @@ func Mirrors(v command.View) (all []Owned, err error) {
 		all = append(all, Owned{m, cursor})
 	}
 	return all, err
-}
-
-// CheckLevel returns an error if any member's protocol version is too low to apply the commands of
-// jobs and mirrors.
-func CheckLevel(v command.View) error {
-	members, err := v.Members()
-	for _, m := range members {
-		if m.Level < command.LevelMirrors {
-			return command.ErrCommandLevel.With("%s runs version %s, which does not support jobs and mirrors", m.Name, m.Version)
-		}
-	}
-	return err
 }

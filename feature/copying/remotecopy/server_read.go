@@ -48,20 +48,13 @@ func (c *call) viewAt(ctx context.Context, o command.ReadOptions, at HistoryPoin
 	return err
 }
 
-// withLineage adds the lineage of its revision to a position. If all members are new enough, the
-// lineage is replaced by its hash; see blindLineage.
+// withLineage adds the hashed lineage of its revision to a position; see blindLineage.
 func withLineage(v command.View, at command.Position) (HistoryPoint, error) {
 	lineage, err := v.LineageAt(at.Revision)
 	if err != nil {
 		return HistoryPoint{}, err
 	}
-	members, err := v.Members()
-	if !command.AllSupport(members, command.LevelSites) {
-		// An older member would not recognize the hashed lineage, and would conclude that the
-		// position belongs to a different history.
-		return HistoryPoint{at, lineage[:]}, err
-	}
-	return HistoryPoint{at, blindLineage(lineage)}, err
+	return HistoryPoint{at, blindLineage(lineage)}, nil
 }
 
 // blindLineage returns a hash of a lineage, which is given to clients in place of the lineage. A

@@ -18,9 +18,6 @@ import (
 const maxMirror = 32 << 10
 
 func (c *call) propose(ctx context.Context, cmd command.Command) (command.Result, error) {
-	if err := c.view(ctx, readStale, CheckLevel); err != nil {
-		return command.Result{}, err
-	}
 	author := c.Author
 	if c.who != nil {
 		c.who.Sign(&author)
@@ -77,7 +74,7 @@ func (c *call) apply(ctx context.Context, b *Batch, items []Item, invalid []Reje
 
 		indexes = append(indexes, i)
 		t.Writes = append(t.Writes, command.CopiedWrite{
-			KV: command.KV{Key: key, Value: it.Value, Flags: it.Flags}, TTL: it.TTL, Delete: it.Deleted, Touch: b.Touch,
+			Key: key, Value: it.Value, Flags: it.Flags, TTL: it.TTL, Delete: it.Deleted, Touch: b.Touch,
 			Revision: it.Revision, Written: it.Written,
 		})
 	}
@@ -87,15 +84,7 @@ func (c *call) apply(ctx context.Context, b *Batch, items []Item, invalid []Reje
 	} else if len(t.Writes) == 0 {
 		return a, false, nil
 	}
-	if c.Author.Purpose != "" && slices.ContainsFunc(t.Writes, func(w command.CopiedWrite) bool { return w.Written != 0 }) {
-		if err := c.view(ctx, readStale, func(v command.View) error {
-			members, err := v.Members()
-			t.KeepsPurpose = command.AllSupport(members, command.LevelPurposes)
-			return err
-		}); err != nil {
-			return Applied{}, false, err
-		}
-	}
+	t.KeepsPurpose = c.Author.Purpose != "" && slices.ContainsFunc(t.Writes, func(w command.CopiedWrite) bool { return w.Written != 0 })
 
 	res, err := c.propose(ctx, t)
 	if err != nil || !res.OK {

@@ -119,9 +119,9 @@ func EndOf(revision uint64) HistoryPoint { return HistoryPoint{Position: command
 
 // Info describes a store.
 type Info struct {
-	// Began is command.CopyHistory.RecoveredAt in Unix nanoseconds, or 0 if it is unknown.
+	// Began is the time of the cluster's last recovery or restore, or else of its creation, in Unix nanoseconds. It is 0 if unknown.
 	Began int64 `json:",omitempty"`
-	// Outages lists the periods in which the store has committed nothing, unless a rollback has lost it.
+	// Outages lists the periods in which the store has committed nothing, unless a disk revert has lost it.
 	Outages command.Outages `json:",omitempty"`
 	// Cluster identifies the cluster, and is empty for a file. Scope has the full prefix, including
 	// the token's root.
@@ -137,7 +137,7 @@ type Info struct {
 	// NoFlags is true if the store's keys have no flags.
 	NoFlags bool `json:",omitempty"`
 	// TTLs is true if the store reports and accepts Item.TTL. A cluster does once all of its members
-	// support command.LevelFleets.
+	// support command.ProtocolFleets.
 	TTLs bool `json:",omitempty"`
 	// Schemas is true if a schema may apply to keys in the scope.
 	Schemas bool `json:",omitempty"`

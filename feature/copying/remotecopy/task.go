@@ -18,9 +18,6 @@ type Task struct {
 	To      []Store
 	Counter *Counter
 	Known   Identities
-	// AcceptsOutlived decides whether a comparison counts a key as equal that ends with its session on one side only.
-	// If it is nil, that requires the other side to be mirrored, because a mirror also copies the delete.
-	AcceptsOutlived func(key string, mirrored bool) bool
 
 	switched bool // a comparison accepts that the target lacks the keys that end with their session
 	// previewed, unless nil, gets each difference that a preview would resolve.
@@ -100,7 +97,8 @@ func (t *Task) withSource(ctx context.Context, look SnapshotOptions, fn func(ctx
 }
 
 func (t *Task) compareOnce(ctx context.Context, look SnapshotOptions, from *Snapshot, fromInfo Info, toInfo []Info) error {
-	if fromInfo.Cluster == toInfo[0].Cluster && !look.Stale {
+	// A store without Info.Revision, such as one behind Consul's API, dates a snapshot by the last change of its own keys.
+	if fromInfo.Cluster == toInfo[0].Cluster && fromInfo.Revision != 0 && !look.Stale {
 		look.Revision = from.At.Revision
 	}
 	to, err := t.To[0].Snapshot(ctx, look)
@@ -116,11 +114,8 @@ func (t *Task) compareOnce(ctx context.Context, look SnapshotOptions, from *Snap
 			if p.to.Locked {
 				permanent = &fromInfo
 			}
-			mirrored := slices.ContainsFunc(permanent.Mirrors, func(m Owned) bool { return m.Contains(permanent.Scope.Prefix + p.key()) })
-			if t.AcceptsOutlived == nil {
-				return mirrored
-			}
-			return t.AcceptsOutlived(p.key(), mirrored)
+			// A key that ends with its session equals a permanent one only if a mirror will also copy the delete.
+			return slices.ContainsFunc(permanent.Mirrors, func(m Owned) bool { return m.Contains(permanent.Scope.Prefix + p.key()) })
 		}
 	}
 	d := differ{from: from, to: to, equality: rules, tally: t.Counter, found: func(pairs []pair) error {

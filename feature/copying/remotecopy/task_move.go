@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/feature/copying/keyplan"
+	"github.com/holdfast-db/holdfast/internal/keyplan"
 )
 
 // deleteMoved completes a move. It reads each key back from all targets, and deletes the key at the
@@ -41,7 +41,7 @@ func (t *Task) deleteMoved(ctx context.Context, from *Snapshot, fromInfo *Info, 
 	})
 	_, _, now := t.Check(ctx)
 	if errors.Is(now, command.ErrMirrored) && len(moved) > 0 {
-		if err := t.rollBackMove(ctx, from, moved); err != nil {
+		if err := t.returnMovedKeys(ctx, from, moved); err != nil {
 			return command.ErrInvalidJob.With("a mirror was started during the move and may delete the moved keys, so undo their deletion at the source; the job could not: %v",
 				err)
 		}
@@ -51,8 +51,8 @@ func (t *Task) deleteMoved(ctx context.Context, from *Snapshot, fromInfo *Info, 
 	return cmp.Or(err, now)
 }
 
-// rollBackMove creates the moved keys at the source again, except those that another client has created since.
-func (t *Task) rollBackMove(ctx context.Context, from *Snapshot, moved map[string]bool) error {
+// returnMovedKeys creates the moved keys at the source again, except those that another client has created since.
+func (t *Task) returnMovedKeys(ctx context.Context, from *Snapshot, moved map[string]bool) error {
 	c := copier{from: from, to: recipient{Store: t.From, tally: &Counter{}}, mode: command.ModeKeep}
 	err := c.batching(ctx, func(ctx context.Context) error {
 		return t.eachSelected(ctx, from, func(items []Item) error {

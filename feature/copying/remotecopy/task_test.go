@@ -195,7 +195,7 @@ func TestQuery_CannotReadSystemRecords(t *testing.T) {
 	a.do(&command.SettingPut{Name: "s", Value: []byte("1")})
 	s, err := a.under("").Snapshot(t.Context(), SnapshotOptions{})
 	must(t, err)
-	for _, q := range []Query{{}, {Range: Range{From: "\x00\x00"}}, {Keys: []string{"\x00c/s"}}} {
+	for _, q := range []Query{{}, {From: "\x00\x00"}, {Keys: []string{"\x00c/s"}}} {
 		if p, err := s.read(t.Context(), q); err != nil || (len(p.Items) > 0 && !p.Items[0].Deleted) {
 			t.Errorf("%+v: %+v, %v", q, p, err)
 		}

@@ -28,8 +28,8 @@ type unfenced struct {
 	interruptions uint64 // as of the last call of Info
 }
 
-func (*unfenced) Own(context.Context, command.Mirror) error   { return nil }
-func (*unfenced) Release(context.Context, string, bool) error { return nil }
+func (*unfenced) Own(context.Context, command.Mirror) error { return nil }
+func (*unfenced) Release(context.Context, string) error     { return nil }
 
 func (u *unfenced) Info(ctx context.Context) (Info, error) {
 	info, err := u.Store.Info(ctx)
@@ -38,7 +38,7 @@ func (u *unfenced) Info(ctx context.Context) (Info, error) {
 	if err != nil || info.Interruptions != u.interruptions {
 		u.cursor, u.interruptions = nil, info.Interruptions
 	}
-	info.Mirrors = []Owned{{Mirror: command.Mirror{ID: u.mirror, Scope: info.Scope}, Cursor: u.cursor}}
+	info.Mirrors = []Owned{{ID: u.mirror, Scope: info.Scope, Cursor: u.cursor}}
 	return info, err
 }
 

@@ -63,7 +63,7 @@ type Request struct {
 	Release string          `json:",omitempty"`
 	// Validate asks which of the items violate a schema. It is separate from Apply, so that no release writes them.
 	Validate bool `json:",omitempty"`
-	// PauseLocks is as in command.MirrorSet.
+	// PauseLocks accompanies every Release, because a target of protocol version 10 would otherwise end its pause of locks by itself.
 	PauseLocks bool `json:",omitempty"`
 
 	Items []Item `json:"-"`

@@ -27,6 +27,14 @@ const (
 	Properties Format = "properties"
 )
 
+// The dialects of Env, which only Parse accepts. With Env itself, it rejects a file that depends on the dialect.
+const (
+	// EnvLiteral takes $ and a backslash outside quotes for text.
+	EnvLiteral Format = "literal"
+	// EnvExpand replaces references to the file's own variables, and joins continued lines.
+	EnvExpand Format = "expand"
+)
+
 // IsFlat reports whether the format has neither nesting nor types.
 func (f Format) IsFlat() bool { return f == Env || f == Properties }
 
@@ -66,7 +74,8 @@ func FormatOf(path string) Format {
 // It calls warn for each value that a later one replaces.
 func Parse(format Format, text []byte, prefix string, warn func(string)) ([]command.Record, error) {
 	lineEndings := []string{"\r\n", "\n", "\r", "\n"}
-	if format == Env {
+	isEnv := format == Env || format == EnvLiteral || format == EnvExpand
+	if isEnv {
 		lineEndings = append([]string{envCarriageReturn, envCarriageReturn}, lineEndings...)
 	}
 	source := strings.NewReplacer(lineEndings...).Replace(string(text))
@@ -88,8 +97,8 @@ func Parse(format Format, text []byte, prefix string, warn func(string)) ([]comm
 		root, err = parseYAML(source)
 	case JSON:
 		root, err = parseJSON(source)
-	case Env:
-		root, err = parseEnv(source)
+	case Env, EnvLiteral, EnvExpand:
+		root, err = parseEnv(source, format)
 	case Properties:
 		root, err = parseProperties(source, warn)
 	default:
@@ -104,7 +113,7 @@ func Parse(format Format, text []byte, prefix string, warn func(string)) ([]comm
 			"line %d: the document is a single value, not a map or a list", root.line)
 	}
 
-	var f flattener
+	f := flattener{typed: !isEnv && !format.IsFlat()}
 	if err := f.addContainer(prefix, member{node: root}, true); err != nil {
 		return nil, err
 	}
@@ -152,59 +161,6 @@ func Render(format Format, records []command.Record, prefix string) ([]byte, err
 		return w.out.Bytes(), err
 	}
 	return nil, fmt.Errorf("unknown format %q", format)
-}
-
-// Superseded returns the names of the stored keys that cannot remain when a document is loaded over
-// them. Maps are merged, and every other value is replaced as a whole. Otherwise a list that has
-// become shorter would keep its old tail.
-func Superseded(loaded, stored []command.Record, prefix string) map[string]bool {
-	before, after := shapesOf(stored, prefix), shapesOf(loaded, prefix)
-	superseded := map[string]bool{}
-	for _, r := range stored {
-		name := strings.TrimPrefix(r.Key, prefix)
-		for _, path := range pathsTo(name) {
-			now, present := after[path]
-			isOldScalar := path == name+"/"
-			if present && (now != kindMap || before[path] == kindList || isOldScalar) {
-				superseded[r.Key] = true
-			}
-		}
-	}
-	return superseded
-}
-
-// shapesOf returns the kind of each value that the keys describe, by its path from pathsTo.
-func shapesOf(records []command.Record, prefix string) map[string]kind {
-	shapes := map[string]kind{}
-	for _, r := range records {
-		name := strings.TrimPrefix(r.Key, prefix)
-		k, _ := decodeFlags(r.Flags)
-		for _, path := range pathsTo(name) {
-			_, known := shapes[path]
-			switch {
-			case path == name && k == kindList:
-				shapes[path] = kindList
-			case known:
-			case path == name+"/":
-				shapes[path] = kindString
-			default:
-				shapes[path] = kindMap
-			}
-		}
-	}
-	return shapes
-}
-
-// pathsTo returns the paths from the root, which is "", to a key. All others end in a slash, so that
-// a scalar and a container with the same name have the same path.
-func pathsTo(name string) []string {
-	paths := []string{""}
-	for segment := range strings.SplitAfterSeq(name, "/") {
-		if segment != "" {
-			paths = append(paths, paths[len(paths)-1]+strings.TrimSuffix(segment, "/")+"/")
-		}
-	}
-	return paths
 }
 
 // lineAt returns the number of the line that contains the byte at offset.

@@ -3,7 +3,6 @@ package document
 import (
 	"encoding/json"
 	"fmt"
-	"maps"
 	"os/exec"
 	"slices"
 	"strings"
@@ -50,18 +49,20 @@ func TestParse_ProducesKeys(t *testing.T) {
 		format     Format
 		text, want string
 	}{
-		{YAML, "a: 0042\nb: no\nc: '42'\nd:\ne: ''\nf: text\ng: !!str 1\nh: !!int '1'", "a=0042(1) b=no(1) c=42 d=(1) e= f=text g=1 h=1(1)"},
+		{YAML, "a: 0042\nb: no\nc: '42'\nd:\ne: ''\nf: text\ng: !!str 1\nh: !!int '1'", "a=0042(1) b=no(1) c=42(0) d=(1) e= f=text g=1(0) h=1(1)"},
 		{YAML, "a: {}\nb: []\nc: [x, {k: v}]\n80: http\non: {k: v}", "80=http(10) a/=(3) b/=(4) c/=(4) c/0=x c/1/k=v on/=(13) on/k=v"},
 		{YAML, "a: &a {k: u, l: v}\nb: &b {k: w, m: x}\nc: {l: own, <<: [*a, *b]}\nd: *b", "a/k=u a/l=v b/k=w b/m=x c/k=u c/l=own c/m=x d/k=w d/m=x"},
 		{YAML, "---\r\na: |\r\n  x\r\n  z\r\n---\r\n# end\r\n", "a=x\nz\n"},
 		{YAML, "# only a comment", ""},
 		{YAML, "a: what?\nb: ['?x']\n? c\n: d", "a=what? b/=(4) b/0=?x c=d"},
 		{JSON, "// c\n{\"a\": /* \" */ \"x\\\"//y\"} // c", `a=x"//y`},
-		{Env, "A=`it's \"x\"\n#` # c\nB=`a`b", "A=it's \"x\"\n# B=`a`b"},
-		{YAML, "%YAML 1.2\n---\na: !!float 1\nb: ! 12", "a=1.0(1) b=12"},
+		{EnvLiteral, "A=`it's \"x\"\n#` # c\nB=`a`b", "A=it's \"x\"\n# B=`a`b"},
+		{YAML, "b: [?x]", "b/=(4) b/0=?x"},
+		{YAML, "a: {\nx: \"u\nv\"\n}", "a/x=u v"},
+		{YAML, "%YAML 1.2\n---\na: !!float 1\nb: ! 12", "a=1.0(1) b=12(0)"},
 		{JSON, `{"a/b": "", "..": "", "": "", "5%": "", "%2F": ""}`, "%= %252F= %2E%2E= 5%= a%2Fb="},
-		{JSON, `[1e3, 12345678901234567890123, null, true, "true"]`, "=(4) 0=1e3(1) 1=12345678901234567890123(1) 2=null(1) 3=true(1) 4=true"},
-		{Env, "# c\r\nexport A=1 # c\r\n\tB = 'x # $HOME' # c\r\nC=\"a\\n\\\"b\r\nc\"\r\nD=a#$HOME\r\nE=\r\nF= # c\r\nexport=C:\\dir", "A=1 B=x # $HOME C=a\n\"b\nc D=a#$HOME E= F= export=C:\\dir"},
+		{JSON, `[1e3, 12345678901234567890123, null, true, "true"]`, "=(4) 0=1e3(1) 1=12345678901234567890123(1) 2=null(1) 3=true(1) 4=true(0)"},
+		{Env, "# c\r\nexport A=1 # c\r\n\tB = 'x # $HOME' # c\r\nC=\"a\\n\\\"b\r\nc\"\r\nD=a#$b\r\nE=\r\nF= # c\r\nexport=C:\\dir", "A=1 B=x # $HOME C=a\n\"b\nc D=a#$b E= F= export=C:\\dir"},
 	} {
 		if got := describe(parse(t, c.format, c.text)); got != c.want {
 			t.Errorf("%q:\n got %q\nwant %q", c.text, got, c.want)
@@ -82,11 +83,11 @@ func TestParse_NamesTheCauseAndTheLine(t *testing.T) {
 		{YAML, "a:\n\tb: 1", "line 2 is indented with a tab"},
 		{YAML, "a:\n\u00a0\u00a0b: 1", "line 2: the name begins with the invisible character U+00A0"},
 		{YAML, "a: 1\n---\nb: 2", "line 2: a second YAML document"},
-		{YAML, "a: 1\nb: !Ref x", "line 2: the tag !Ref"},
+		{YAML, "a: 1\nb: !Ref x", "line 2: the value begins with a tag"},
 		{YAML, "%YAML 1.3\n---\na: 1", "%YAML directive"},
 		{YAML, "a: 1\nb: *.txt", "line 2"},
 		{YAML, "a: 1\nb: *c", "line 2: unknown anchor"},
-		{YAML, "a: &a [*a]", "line 1: *a refers to a value that contains it"},
+		{YAML, "a: &a [*a]", "line 1: an alias refers to a value that contains it"},
 		{YAML, "a: {{ x }}", "line 1: a map, a list or binary data is used as a name"},
 		{YAML, "a: {<<: 1}", "line 1: only maps"},
 		{YAML, "a:\u00a01\nb: 2", "line 1: a no-break space"},
@@ -98,7 +99,6 @@ func TestParse_NamesTheCauseAndTheLine(t *testing.T) {
 		{JSON, "{\n\"a\": 1,\n}", "line 2: JSON does not allow a comma"},
 		{JSON, "{\n# c\n}", "line 2: JSON does not allow comments"},
 		{JSON, "{/*\n*/\n/* c }", "line 3: the comment is never closed"},
-		{YAML, "a: 1\nb: [?x]", "line 2: a value within brackets"},
 		{YAML, "[" + strings.Repeat("1,", maxNodes+1) + "\t@", "more than 100000 keys"},
 		{YAML, strings.Repeat("- 1\n", maxNodes+1) + "@", "more than 100000 keys"},
 		{JSON, "{\n“a”: 1}", "line 2: JSON does not allow the quotation mark “"},
@@ -117,6 +117,24 @@ func TestParse_NamesTheCauseAndTheLine(t *testing.T) {
 			t.Errorf("%.40q: got %v, want %q", c.text, err, c.want)
 		}
 	}
+}
+
+func TestParse_ErrorsShowNoValue(t *testing.T) {
+	const secret = "Qz7Kx"
+	for format, lines := range map[Format][]string{
+		YAML: {"*S", "!S", "&S", "!!S", "!S!x y", "!S{", "!<S>", "&S [*S]", "@S", "%S", "`S", "|S", ">S", `"\S"`, "'S", "{S", "S: x", "!!int S", "!!binary S"},
+		JSON: {"S", `"\S"`, `"a"S`, "tS", "'S'", `"S`},
+		Env:  {"${S}", "$(S)", "`S`", "$'S'", `S\`, "'S", `"a"S`, "a #S", "$$S$$S", "a\nS"},
+	} {
+		for _, line := range lines {
+			layout := map[Format]string{YAML: "a: b\npw: %s\n", JSON: "{\n\"pw\": %s}", Env: "A=b\nPW=%s\n"}[format]
+			_, err := Parse(format, fmt.Appendf(nil, layout, strings.ReplaceAll(line, "S", secret)), "", nil)
+			if err == nil || strings.Contains(err.Error(), secret[:1]) || !strings.Contains(err.Error(), "line ") {
+				t.Errorf("%s %s: %v", format, line, err)
+			}
+		}
+	}
+	parse(t, YAML, "a: &unset\nb: *unset\nc: &unused 1")
 }
 
 func TestRender_RestoresTheDocument(t *testing.T) {
@@ -189,15 +207,6 @@ func TestRender_QuotesEnvForTheShell(t *testing.T) {
 		if out, err := exec.Command("sh", "-c", text+`printf %s "$A"`).Output(); err != nil || string(out) != value {
 			t.Errorf("the shell reads %s as %q, %v", text, out, err)
 		}
-	}
-}
-
-func TestSuperseded_MergesOnlyMaps(t *testing.T) {
-	stored := parse(t, YAML, "{kept: {a: 1}, list: [1, 2], toMap: 1, toScalar: {a: 1}, listToMap: [1], other: [1]}")
-	loaded := parse(t, YAML, "{kept: {b: 1}, list: [], toMap: {a: 1}, toScalar: 1, listToMap: {a: 1}}")
-	got := strings.Join(slices.Sorted(maps.Keys(Superseded(loaded, stored, "p/"))), " ")
-	if want := "p/list/ p/list/0 p/list/1 p/listToMap/ p/listToMap/0 p/toMap p/toScalar/a"; got != want {
-		t.Errorf("got %s, want %s", got, want)
 	}
 }
 

@@ -1,8 +1,6 @@
 package document
 
 import (
-	"bytes"
-	"fmt"
 	"regexp"
 	"strings"
 	"unicode/utf8"
@@ -19,17 +17,22 @@ var (
 	envComment    = regexp.MustCompile(`[ \t]#.*`)
 	envQuoted     = regexp.MustCompile(`(?s)^(?:'[^']*'|"(?:[^"\\]|\\.)*")`)
 	envTicked     = regexp.MustCompile("^`([^`]*)`[ \t]*(?:#.*)?(?:\n|$)")
-	envBare       = regexp.MustCompile(`^[\w@%+=:,./-]*$`)
-
-	envUnescaper = strings.NewReplacer(`\\`, `\`, `\"`, `"`, `\$`, `$`, "\\`", "`", `\n`, "\n", `\r`, "\r", `\t`, "\t", "\\\n", "")
-	envEscaper   = strings.NewReplacer(`\`, `\\`, `"`, `\"`, `$`, `\$`, "`", "\\`", "\r", envCarriageReturn)
 )
+
+// envValue is a value as it is written, without its quotes.
+type envValue struct {
+	text    string
+	quote   byte   // 0 if it has none
+	comment string // what follows a value without quotes
+	line    int
+}
 
 // parseEnv parses lines of the form NAME=value. The libraries for this format replace $NAME with a
 // variable of the running process, which would corrupt passwords and could store that process's
 // secrets. They also accept duplicates, and report no line numbers.
-func parseEnv(source string) (*node, error) {
+func parseEnv(source string, dialect Format) (*node, error) {
 	root := &node{kind: kindMap}
+	var values []envValue
 	for line := 1; source != ""; line++ {
 		source = strings.TrimLeft(source, " \t\u00a0\ufeff")
 		if source == "" || source[0] == '#' || source[0] == '\n' {
@@ -45,112 +48,67 @@ func parseEnv(source string) (*node, error) {
 			return nil, errTooLarge
 		}
 		source = source[len(assignment[0]):]
-		value, rest, err := envValue(source, line)
+		value, rest, err := scanEnvValue(source, line, dialect)
 		if err == nil {
-			err = root.add(member{name: assignment[1], nameLine: line, node: &node{text: value, line: line}})
+			err = root.add(member{name: assignment[1], nameLine: line, node: &node{line: line}})
 		}
 		if err != nil {
 			return nil, err
 		}
+		values = append(values, value)
 		line += strings.Count(strings.TrimSuffix(source[:len(source)-len(rest)], "\n"), "\n")
 		source = rest
+	}
+
+	r := envResolver{dialect: dialect, root: root}
+	for _, value := range values {
+		if err := r.resolveNext(value); err != nil {
+			return nil, err
+		}
 	}
 	return root, nil
 }
 
-// envValue parses the value at the start of source. rest begins at the line after it.
-func envValue(source string, line int) (value, rest string, err error) {
+// scanEnvValue returns the value at the start of source. rest begins at the line after it.
+func scanEnvValue(source string, line int, dialect Format) (_ envValue, rest string, err error) {
 	trimmed := strings.TrimLeft(source, " \t")
 	if m := envTicked.FindStringSubmatch(trimmed); m != nil { // Node's dotenv takes backticks for quotes.
-		return m[1], trimmed[len(m[0]):], nil
+		return envValue{text: m[1], quote: '`', line: line}, trimmed[len(m[0]):], nil
 	}
 	switch first, _ := utf8.DecodeRuneInString(trimmed); first {
 	case '"', '\'':
 	case '“', '‘', '„':
-		return "", "", problem.New(`use straight quotes (" or ')`, "line %d: the value begins with the typographic quotation mark %c", line, first)
+		return envValue{}, "", problem.New(`use straight quotes (" or ')`, "line %d: the value begins with a typographic quotation mark", line)
 	default:
-		value, rest, _ = strings.Cut(source, "\n")
-		return strings.Trim(envComment.ReplaceAllString(value, ""), " \t"), rest, nil
+		return scanUnquoted(source, line, dialect)
 	}
 	quoted := envQuoted.FindString(trimmed)
 	if quoted == "" {
-		return "", "", problem.New("add the closing quote", "line %d: the quote is never closed", line)
+		return envValue{}, "", problem.New("add the closing quote", "line %d: the quote is never closed", line)
 	}
 	after, rest, _ := strings.Cut(trimmed[len(quoted):], "\n")
 	if after = strings.TrimSpace(after); after != "" && after[0] != '#' {
-		return "", "", problem.New(`check that the value has a closing quote, and write \" for a quote within double quotes`,
+		return envValue{}, "", problem.New(`check that the value has a closing quote, and write \" for a quote within double quotes`,
 			"line %d: text follows the quoted value", line)
 	}
-	value = quoted[1 : len(quoted)-1]
-	if quoted[0] == '"' {
-		value = envUnescaper.Replace(value)
-	}
-	return value, rest, nil
+	return envValue{text: quoted[1 : len(quoted)-1], quote: quoted[0], line: line}, rest, nil
 }
 
-// VariableName turns text into a name that shells accept for a variable.
-func VariableName(text string) string {
-	if text != "" && '0' <= text[0] && text[0] <= '9' {
-		text = "_" + text
-	}
-	return strings.Map(func(r rune) rune {
-		isLetter := ('a' <= r && r <= 'z') || ('A' <= r && r <= 'Z')
-		if isLetter || ('0' <= r && r <= '9') {
-			return r
+// scanUnquoted is scanEnvValue for a value without quotes.
+func scanUnquoted(source string, line int, dialect Format) (_ envValue, rest string, err error) {
+	var joined strings.Builder
+	for {
+		text, rest, _ := strings.Cut(source, "\n")
+		comment := envComment.FindString(text)
+		text = strings.TrimRight(text[:len(text)-len(comment)], " \t")
+		continues := comment == "" && (len(text)-len(strings.TrimRight(text, `\`)))%2 == 1
+		switch {
+		case !continues || dialect == EnvLiteral:
+			return envValue{text: strings.Trim(joined.String()+text, " \t"), comment: comment, line: line}, rest, nil
+		case dialect == Env:
+			return envValue{}, "", ambiguous(line, "ends with a backslash, which continues the line only in some dialects", eitherDialect)
 		}
-		return '_'
-	}, text)
-}
-
-// VariableCollision returns the error for two keys that VariableName gives the same name.
-func VariableCollision(first, second, name string) error {
-	return problem.New("rename or delete one of them", "the keys %q and %q both become the variable %s", first, second, name)
-}
-
-// flatWriter writes the scalars of a document in a flat format. It joins nested names with dots, which
-// become underscores in a variable.
-type flatWriter struct {
-	format Format
-	out    bytes.Buffer
-	keys   map[string]string // the key of each name so far
-}
-
-func (w *flatWriter) write(n *node, path string) error {
-	env := w.format == Env
-	for _, m := range n.members {
-		name := path + m.name
-		if env {
-			name = VariableName(name)
-		}
-		switch other, taken := w.keys[name]; {
-		case m.kind.isContainer():
-			if err := w.write(m.node, name+"."); err != nil {
-				return err
-			}
-		case env && name == "":
-			return problem.New("rename the key", "the key %q stands for an empty name, which a variable cannot have", m.key)
-		case taken:
-			return VariableCollision(other, m.key, name)
-		case !utf8.ValidString(m.text) || (env && strings.Contains(m.text, "\x00")):
-			return problem.New("use --format yaml, or holdfast kv pull", "the value of %q is binary, which a .%s file cannot hold", m.key, w.format)
-		case env:
-			w.keys[name] = m.key
-			fmt.Fprintf(&w.out, "%s=%s\n", name, quoteEnv(m.text))
-		default:
-			w.keys[name] = m.key
-			writeProperty(&w.out, name, m.text)
-		}
+		joined.WriteString(text[:len(text)-1])
+		source = rest
 	}
-	return nil
-}
-
-// quoteEnv quotes a value so that a shell that reads the file neither expands nor runs any of it.
-func quoteEnv(value string) string {
-	switch {
-	case envBare.MatchString(value):
-		return value
-	case !strings.ContainsAny(value, "'\r"):
-		return "'" + value + "'"
-	}
-	return `"` + envEscaper.Replace(value) + `"`
 }

@@ -9,6 +9,7 @@ import (
 	"math/big"
 	"regexp"
 	"strings"
+	"unicode"
 	"unicode/utf8"
 
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -61,7 +62,8 @@ func blankComments(source string) string {
 
 // explainJSON names the usual mistakes in files that people edit.
 func explainJSON(source string, err *json.SyntaxError) error {
-	at := max(0, int(err.Offset)-1)
+	_, size := utf8.DecodeLastRuneInString(source[:err.Offset]) // the offset is after the wrong character
+	at := int(err.Offset) - size
 	line, rest := lineAt(source, at), source[at:]
 	switch c, _ := utf8.DecodeRuneInString(rest); {
 	case strings.Contains(err.Error(), "unexpected end"):
@@ -74,10 +76,12 @@ func explainJSON(source string, err *json.SyntaxError) error {
 		return problem.New("remove the comma", "line %d: JSON does not allow a comma before %c", lineAt(source, strings.LastIndexByte(source[:at], ',')), c)
 	case strings.ContainsRune("'‘’“”„", c):
 		return problem.New(`use straight double quotes (")`, "line %d: JSON does not allow the quotation mark %c", line, c)
-	case c >= utf8.RuneSelf:
-		return problem.New("remove it, or put the text in double quotes", "line %d: unexpected character %#U", line, c)
+	case c >= utf8.RuneSelf && !unicode.IsPrint(c):
+		return problem.New("remove it, or put the text in double quotes", "line %d: unexpected invisible character %U", line, c)
 	}
-	return problem.New("correct the JSON syntax", "line %d: %w", line, err)
+	// The message of encoding/json quotes the character, which may be part of a secret.
+	column := 1 + utf8.RuneCountInString(source[strings.LastIndexByte(source[:at], '\n')+1:at])
+	return problem.New("check the commas, the double quotes and the escapes", "line %d: invalid JSON in column %d", line, column)
 }
 
 // jsonParser reads valid JSON token by token, which reveals duplicate names.

@@ -99,6 +99,7 @@ const (
 type flattener struct {
 	records []command.Record
 	bytes   int
+	typed   bool // the format tells strings from other types
 }
 
 func (f *flattener) addContainer(prefix string, c member, isRoot bool) error {
@@ -129,7 +130,11 @@ func (f *flattener) addKey(key string, m member) error {
 	if len(f.records) == maxKeys || f.bytes > maxBytes {
 		return errTooLarge
 	}
-	f.records = append(f.records, command.Record{Key: key, Value: []byte(m.text), Flags: encodeFlags(m.kind, m.plainName)})
+	flags := encodeFlags(m.kind, m.plainName)
+	if flags == 0 && f.typed && looksTyped(m.text) {
+		flags = QuotedFlags
+	}
+	f.records = append(f.records, command.Record{Key: key, Value: []byte(m.text), Flags: flags})
 	return nil
 }
 
@@ -184,7 +189,7 @@ func (n *node) insert(r command.Record, rest string) error {
 // sort orders maps by name and lists by index. A list may have gaps, which deleted keys leave.
 func (n *node) sort() error {
 	for _, m := range n.members {
-		if i, err := strconv.ParseUint(m.name, 10, 64); n.kind == kindList && (err != nil || strconv.FormatUint(i, 10) != m.name) {
+		if n.kind == kindList && !isIndex(m.name) {
 			return problem.New("rename it to a number, or delete it", "%q is in the list %q, but its name is not an index", m.key, n.key)
 		}
 		if err := m.sort(); err != nil {

@@ -1,15 +1,16 @@
 package document
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/base64"
 	"regexp"
+	"slices"
 	"strings"
+	"time"
 	"unicode"
 	"unicode/utf8"
 
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/yamltext"
@@ -22,7 +23,23 @@ var typedElsewhere = regexp.MustCompile(`^((?i:y|n|yes|no|on|off|true|false|null
 	`[-+]?((\d[\d_,]*(:[0-5]?\d)*(\.[\d_]*)?|\.\d[\d_]*)([eE][-+]?\d+)?|0[box][\da-fA-F_,]+))$`)
 
 // plainTag returns the tag of text as a scalar without quotes.
-func plainTag(text string) string { return (&yaml.Node{Kind: yaml.ScalarNode, Value: text}).ShortTag() }
+func plainTag(text string) string {
+	var value any
+	_ = (&yaml.Node{Kind: yaml.ScalarNode, Value: text}).Decode(&value) // Without a tag, every text is valid.
+	switch value.(type) {
+	case nil:
+		return "!!null"
+	case bool:
+		return "!!bool"
+	case int, int64, uint64:
+		return "!!int"
+	case float64:
+		return "!!float"
+	case time.Time:
+		return "!!timestamp"
+	}
+	return "!!str"
+}
 
 // needsQuotes reports whether some parser takes text without quotes for anything but a string.
 func needsQuotes(text string) bool {
@@ -46,12 +63,14 @@ func parseYAML(source string) (*node, error) {
 			return nil, problem.New(chooseDocument, "line %d: a second YAML document begins", doc.Line)
 		}
 		found = true
-		if err := repairScalars(top, source); err != nil {
+		c := yamlConverter{converted: map[*yaml.Node]*node{}}
+		var err error
+		if root, err = c.convert(top); err != nil {
 			return nil, err
 		}
-		var err error
-		if root, err = (&yamlConverter{converted: map[*yaml.Node]*node{}}).convert(top); err != nil {
-			return nil, err
+		if i := slices.IndexFunc(c.bareAnchors, func(y *yaml.Node) bool { return y.Anchor != "" }); i >= 0 {
+			return nil, problem.New("put the value in quotes, or remove the anchor",
+				"line %d: the value begins with &, so YAML takes it for an unused anchor without a value", c.bareAnchors[i].Line)
 		}
 	}
 	return root, nil
@@ -86,33 +105,6 @@ func explainYAML(source string, err *yamltext.SyntaxError) error {
 	return problem.New("correct the YAML syntax", "%v", err)
 }
 
-// repairScalars finds the scalars under top that the yaml package has misread, by the text at their
-// position. It restores the tag "!", which means !!str. It rejects ?x within brackets, which is a string
-// that the package takes for a name.
-func repairScalars(top *yaml.Node, source string) error {
-	if !strings.Contains(source, "! ") && !strings.Contains(source, "?") {
-		return nil
-	}
-	var lines [][]rune
-	for line := range strings.Lines(source) {
-		lines = append(lines, []rune(line))
-	}
-	for queue := []*yaml.Node{top}; len(queue) > 0; queue = queue[1:] {
-		y := queue[0]
-		queue = append(queue, y.Content...)
-		if y.Kind != yaml.ScalarNode || y.Value == "" || y.Line > len(lines) || y.Column > len(lines[y.Line-1]) {
-			continue
-		}
-		switch line := lines[y.Line-1]; {
-		case y.Column > 1 && line[y.Column-2] == '?':
-			return problem.New("put it in quotes", "line %d: a value within brackets begins with a question mark", y.Line)
-		case y.Style == 0 && line[y.Column-1] == '!':
-			y.Tag, y.Style = "!!str", yaml.TaggedStyle
-		}
-	}
-	return nil
-}
-
 // pastedSpaceError rejects a no-break space after a colon or a dash. The line looks like part of a map
 // or a list, but YAML takes it for text.
 func pastedSpaceError(line int) error {
@@ -124,12 +116,15 @@ type yamlConverter struct {
 	// converted lets all aliases of an anchor share one node. The value is nil during the conversion.
 	converted map[*yaml.Node]*node
 	merged    int
+	// bareAnchors holds the empty values that have an anchor. An alias clears the anchor that it uses.
+	bareAnchors []*yaml.Node
 }
 
 func (c *yamlConverter) convert(y *yaml.Node) (n *node, err error) {
 	if y.Kind == yaml.AliasNode {
+		y.Alias.Anchor = ""
 		if n, seen := c.converted[y.Alias]; seen && n == nil {
-			return nil, problem.New("remove the alias", "line %d: *%s refers to a value that contains it", y.Line, y.Value)
+			return nil, problem.New("remove the alias", "line %d: an alias refers to a value that contains it", y.Line)
 		} else if seen {
 			return n, nil
 		}
@@ -139,9 +134,12 @@ func (c *yamlConverter) convert(y *yaml.Node) (n *node, err error) {
 	switch {
 	case y.Kind == yaml.ScalarNode:
 		n, err = convertScalar(y)
-	case y.Tag == "!!map":
+		if y.Anchor != "" && y.Value == "" && y.Style == 0 {
+			c.bareAnchors = append(c.bareAnchors, y)
+		}
+	case y.ShortTag() == "!!map":
 		n, err = c.convertMap(y)
-	case y.Tag == "!!seq":
+	case y.ShortTag() == "!!seq":
 		n, err = c.convertList(y)
 	default:
 		err = unsupportedTag(y)
@@ -150,13 +148,15 @@ func (c *yamlConverter) convert(y *yaml.Node) (n *node, err error) {
 	return n, err
 }
 
+// unsupportedTag does not name the tag, which may be a password that begins with an exclamation mark.
 func unsupportedTag(y *yaml.Node) error {
-	return problem.New("remove the tag, or put the whole value in quotes", "line %d: the tag %s cannot be stored in a key", y.Line, y.Tag)
+	return problem.New("remove the tag, or put the whole value in quotes", "line %d: the value begins with a tag (!) that cannot be stored in a key", y.Line)
 }
 
 func convertScalar(y *yaml.Node) (*node, error) {
 	n := &node{text: y.Value, line: y.Line}
 	switch tagged := y.Style&yaml.TaggedStyle != 0; {
+	case y.Tag == "!": // means !!str
 	case y.Style == 0 && pastedSpace.MatchString(y.Value):
 		return nil, pastedSpaceError(y.Line)
 	case y.Style == 0 && needsQuotes(y.Value):
@@ -248,11 +248,7 @@ func (c *yamlConverter) merge(n *node, from member) error {
 }
 
 func renderYAML(root *node) ([]byte, error) {
-	var b bytes.Buffer
-	e := yaml.NewEncoder(&b)
-	e.SetIndent(2)
-	err := cmp.Or(e.Encode(toYAML(root)), e.Close())
-	return b.Bytes(), err
+	return yaml.Dump(toYAML(root), yaml.WithV3Defaults(), yaml.WithIndent(2), yaml.WithLineWidth(-1))
 }
 
 func toYAML(n *node) *yaml.Node {
@@ -276,8 +272,9 @@ func toYAML(n *node) *yaml.Node {
 	return y
 }
 
-// unsafeInBlock matches text that the yaml package does not reproduce exactly without double quotes.
-var unsafeInBlock = regexp.MustCompile(`^[\s\p{Z}\x{200b}\x{feff}]|[\x{85}\x{2028}\x{2029}]`)
+// unsafeInBlock matches text that the yaml package does not reproduce exactly without double quotes, and several lines
+// with a trailing space, which an editor may strip from a block.
+var unsafeInBlock = regexp.MustCompile(`^[\s\p{Z}\x{200b}\x{feff}]|[\x{85}\x{2028}\x{2029}]| \n|\n.* $`)
 
 func scalarToYAML(k kind, text string) *yaml.Node {
 	y := &yaml.Node{Kind: yaml.ScalarNode, Value: text}

@@ -19,31 +19,38 @@ type Filter struct {
 	Exclude []string
 }
 
-// OriginFile names the file that describes a pulled directory. It matches neverTransferred in earlier releases too.
-const OriginFile = "..holdfast-origin"
+// These names belong to editors and desktops, to the internals of Kubernetes volumes, and to this package's temporary files.
+var (
+	skippedNames    = []string{".DS_Store", "Thumbs.db", "desktop.ini"}
+	skippedPrefixes = []string{".#", "._", atomicfile.TemporaryPrefix}
+	skippedSuffixes = []string{"~", ".swp", ".swo", ".bak", ".orig"}
+)
 
-// neverTransferred matches the files of editors and desktops, the internals of Kubernetes volumes,
-// and this package's temporary files.
-var neverTransferred = []string{
-	"*~", "#*#", ".#*", "*.swp", "*.swo", "*.bak", "*.orig", ".DS_Store", "._*", "Thumbs.db", "desktop.ini", "..?*", atomicfile.TemporaryPrefix + "*",
+// neverTransferred reports whether a segment of a name is one of those, or has the form #*# or ..?*.
+func neverTransferred(segment string) bool {
+	autosave := len(segment) > 1 && segment[0] == '#' && strings.HasSuffix(segment, "#")
+	inVolume := len(segment) > 2 && strings.HasPrefix(segment, "..")
+	hasPrefix := slices.ContainsFunc(skippedPrefixes, func(prefix string) bool { return strings.HasPrefix(segment, prefix) })
+	hasSuffix := slices.ContainsFunc(skippedSuffixes, func(suffix string) bool { return strings.HasSuffix(segment, suffix) })
+	listed := hasPrefix || hasSuffix || slices.Contains(skippedNames, segment)
+	return listed || autosave || inVolume
 }
 
 // Skips reports whether the filter skips a slash-separated name or one of the directories above it.
 func (f Filter) Skips(name string) bool {
-	if inRepository(name) {
-		return true
-	}
-	segments := strings.Split(strings.TrimSuffix(name, "/"), "/")
-	for i, segment := range segments {
+	end := -1 // of the segment in name
+	for segment := range strings.SplitSeq(strings.TrimSuffix(name, "/"), "/") {
+		end += 1 + len(segment)
 		matches := func(pattern string) bool {
 			pattern, subject := strings.TrimSuffix(pattern, "/"), segment
 			if strings.Contains(pattern, "/") {
-				pattern, subject = strings.TrimPrefix(path.Clean(pattern), "/"), strings.Join(segments[:i+1], "/")
+				pattern, subject = strings.TrimPrefix(path.Clean(pattern), "/"), name[:end]
 			}
 			ok, _ := path.Match(pattern, subject) // the caller has validated the patterns
 			return ok
 		}
-		if (!f.Hidden && strings.HasPrefix(segment, ".")) || slices.ContainsFunc(neverTransferred, matches) || slices.ContainsFunc(f.Exclude, matches) {
+		hidden := strings.HasPrefix(segment, ".") && (!f.Hidden || inRepository(segment))
+		if hidden || neverTransferred(segment) || slices.ContainsFunc(f.Exclude, matches) {
 			return true
 		}
 	}

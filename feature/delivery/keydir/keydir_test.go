@@ -1,6 +1,8 @@
 package keydir
 
 import (
+	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path"
@@ -9,6 +11,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -237,6 +240,103 @@ func TestWriter_KeepsPermissionsWhenAKeyReturns(t *testing.T) {
 			must(t, err)
 			if info.Mode().Perm() != mode {
 				t.Errorf("prune %v: %s has mode %v", prune, name, info.Mode())
+			}
+		}
+	}
+}
+
+func TestWriter_NamesFilesOnlyAfterTheirSync(t *testing.T) {
+	w := &Writer{Dir: tree(t, "a=old d/b=old")}
+	var synced []string
+	w.syncAll = func(files []*os.File) []error {
+		errs := make([]error, len(files))
+		for i, f := range files {
+			value, err := os.ReadFile(f.Name())
+			switch {
+			case err != nil: // a directory
+				wantTree(t, w.Dir, "a=1 d/b=old d/e/c=3")
+				name, _ := filepath.Rel(w.Dir, f.Name())
+				value = []byte(name)
+			case string(value) == "2":
+				errs[i] = errors.New("the disk has failed")
+			}
+			if now, _ := os.ReadFile(filepath.Join(w.Dir, "a")); err == nil && string(now) != "old" {
+				t.Errorf("a file had its name before the sync")
+			}
+			synced = append(synced, string(value))
+		}
+		return errs
+	}
+	if failed := write(t, w, "a=1 d/b=2 d/e/c=3"); failed != "d/b" || strings.Join(synced, " ") != "1 2 3 . d d/e" {
+		t.Errorf("failed: %q, synced: %q", failed, synced)
+	}
+}
+
+func TestWriter_LooksUpEachNameOnce(t *testing.T) {
+	const depth, files = 30, maxBatch + 10
+	var keys []string
+	for i := range files {
+		keys = append(keys, fmt.Sprintf("%s%d/k%d=v", strings.Repeat("d/", depth), i/2, i))
+	}
+	lookups := 0
+	w := &Writer{Dir: t.TempDir(), lstat: func(root *os.Root, name string) (fs.FileInfo, error) {
+		lookups++
+		return root.Lstat(name)
+	}}
+	for _, perName := range []int{2, 1} { // A new name is looked up again before it is taken, or synced.
+		lookups = 0
+		if failed := write(t, w, strings.Join(keys, " ")); failed != "" || lookups > perName*(depth+files+files/2) {
+			t.Errorf("%d lookups; failed: %q", lookups, failed)
+		}
+	}
+}
+
+func TestWriter_OnlyChangesLooksUpNoOtherFile(t *testing.T) {
+	w := &Writer{Dir: t.TempDir()}
+	write(t, w, "changed=1 gone=1 sub/same=1")
+	w.OnlyChanges, w.lstat = true, func(root *os.Root, name string) (fs.FileInfo, error) {
+		if name == "sub" || name == "same" {
+			t.Errorf("%s was looked up", name)
+		}
+		return root.Lstat(name)
+	}
+	if failed := write(t, w, "changed=2 new=1 sub/same=1"); failed != "" {
+		t.Errorf("failed: %q", failed)
+	}
+	wantTree(t, w.Dir, "changed=2 new=1 sub/same=1")
+}
+
+func TestWriter_RepairsAnEditThatKeepsSizeAndTime(t *testing.T) {
+	w := &Writer{Dir: tree(t, "a=1 b=1")}
+	touched := func() int {
+		r, err := w.Write([]command.Record{{Key: "a", Value: []byte("1")}, {Key: "b", Value: []byte("1")}})
+		must(t, err)
+		return len(r.Touched)
+	}
+	for deadline := time.Now().Add(time.Minute); touched() > 0; { // until the stamps are old enough
+		if time.Now().After(deadline) {
+			t.Fatal("unchanged files are read again and again")
+		}
+	}
+	file := filepath.Join(w.Dir, "a")
+	before, err := os.Stat(file)
+	must(t, err)
+	must(t, os.WriteFile(file, []byte("2"), 0o600))
+	must(t, os.Chtimes(file, time.Time{}, before.ModTime()))
+	if n := touched(); n != 1 {
+		t.Errorf("%d files were touched", n)
+	}
+	wantTree(t, w.Dir, "a=1 b=1")
+}
+
+func TestFilter_SkipsOnlyTheDocumentedNames(t *testing.T) {
+	for want, names := range map[bool]string{
+		true:  "a~ #a# ## .#a a.swp a.swo a.bak a.orig .DS_Store ._a Thumbs.db desktop.ini ..a .holdfast-tmp-a .Git/a d/a~/b x/y/z",
+		false: "# #a a# ~a .a a.DS_Store a.bak.txt git d/x/y x/yz",
+	} {
+		for name := range strings.FieldsSeq(names) {
+			if (Filter{Hidden: true, Exclude: []string{"x/y"}}).Skips(name) != want {
+				t.Errorf("%s: want %v", name, want)
 			}
 		}
 	}

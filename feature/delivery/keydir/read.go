@@ -32,7 +32,7 @@ type Contents struct {
 // stay within dir. It fails if any file cannot be read, so that the file's key is never pruned.
 func Read(dir, prefix string, filter Filter) (*Contents, error) {
 	version := volumeVersion(dir)
-	r := reader{dir: dir, prefix: prefix, filter: filter, Contents: Contents{Folders: map[string]bool{}}}
+	r := reader{dir: dir, prefix: prefix, filter: filter, Folders: map[string]bool{}}
 	var err error
 	if r.top, err = filepath.Abs(filepath.Join(dir, version)); err == nil {
 		r.top, err = filepath.EvalSymlinks(r.top)
@@ -113,9 +113,6 @@ func (r *reader) readDir(folder, location string, parents []string) error {
 		}
 
 		name, at := folder+e.Name(), path.Join(location, e.Name())
-		if e.Name() == OriginFile {
-			continue
-		}
 		if r.filter.Skips(name) {
 			r.Skipped = append(r.Skipped, name)
 			continue

@@ -2,24 +2,15 @@ package keydir
 
 import (
 	"cmp"
-	"io"
 	"io/fs"
 	"os"
+	"path"
 
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 )
 
 // dirMode returns the mode of a directory that everyone can enter who may read files of the given mode.
 func dirMode(file fs.FileMode) fs.FileMode { return 0o700 | file&0o044 | file&0o044>>2 }
-
-// replaceFile gives a file a new value. A new file is private by default, because ACLs may protect its key.
-func (p *pass) replaceFile(name string, value []byte) error {
-	options := atomicfile.Options{Privacy: atomicfile.Private, Mode: p.Mode, Former: p.Former[name], Warn: p.Warn, Confirm: p.Confirm}
-	return atomicfile.Replace(p.root, name, options, func(w io.Writer) error {
-		_, err := w.Write(value)
-		return err
-	})
-}
 
 // Former holds the permissions of removed files and, with a final slash, directories, because their keys may return.
 type Former map[string]*atomicfile.Permissions
@@ -62,24 +53,15 @@ func (w *Writer) rememberPermissions(root *os.Root, name string) {
 }
 
 // restoreDir gives a new directory the permissions that it had before it was removed, if any.
-func (p *pass) restoreDir(dir string) error {
+func (p *pass) restoreDir(parent folder, dir string) error {
 	former := p.Former[dir+"/"]
 	if former == nil {
 		return nil
 	}
 	delete(p.Former, dir+"/")
-	f, err := p.root.Open(dir)
+	f, err := parent.Open(path.Base(dir))
 	if err != nil {
 		return err
 	}
 	return cmp.Or(former.Apply(f, atomicfile.Options{Warn: p.Warn}), f.Close())
-}
-
-// syncDir makes the changes to a directory's entries durable.
-func syncDir(root *os.Root, dir string) error {
-	f, err := root.Open(dir)
-	if err != nil {
-		return err
-	}
-	return cmp.Or(f.Sync(), f.Close())
 }

@@ -1,7 +1,6 @@
 package keydir
 
 import (
-	"bytes"
 	"cmp"
 	"crypto/sha256"
 	"errors"
@@ -28,6 +27,9 @@ type Writer struct {
 	// saw its key, and the file still has that key's value.
 	Prune  bool
 	DryRun bool
+	// OnlyChanges makes Write assume that the files for which Holds is true have not been touched since.
+	// Write clears it if the directory has lost an entry at its top level, as when it was emptied.
+	OnlyChanges bool
 	// Warn, unless nil, is told about a file whose owner or group could not be kept.
 	Warn func(message string)
 	// Confirm is atomicfile.Options.Confirm.
@@ -39,11 +41,15 @@ type Writer struct {
 	Pulled func(name string) bool
 	// Former is maintained by Write. The caller may store it for a later Writer.
 	Former Former
+	// Cache is maintained by Write, and shared with clones. The caller may share it with other Writers of the same directory.
+	Cache Cache
 
 	// known holds the hash of each file that an earlier call has written or found to be current.
 	known map[string][sha256.Size]byte
 	// lstat replaces Root.Lstat in tests, to simulate a file system that ignores case.
 	lstat func(root *os.Root, name string) (fs.FileInfo, error)
+	// syncAll replaces atomicfile.SyncAll in tests.
+	syncAll func([]*os.File) []error
 }
 
 // Result describes one call of Write. All names are relative to the directory.
@@ -52,6 +58,11 @@ type Result struct {
 	Unchanged                 int
 	Skipped                   []string // keys that the filter skipped
 	Failed                    []Failure
+	// Touched holds the files that have their key's value, and were written or may have been modified since
+	// an earlier Write with the same Cache. It is empty in a dry run.
+	Touched map[string]bool
+	// HasOthers is set if the directory has an entry that has no key, and is not skipped.
+	HasOthers bool
 }
 
 // Failure is a file that could not be written or deleted.
@@ -64,9 +75,14 @@ func (w *Writer) Write(records []command.Record) (*Result, error) {
 	if w.lstat == nil {
 		w.lstat = (*os.Root).Lstat
 	}
+	if w.syncAll == nil {
+		w.syncAll = atomicfile.SyncAll
+	}
 	p := pass{
 		Writer:   w,
-		files:    map[string][]byte{},
+		Touched:  map[string]bool{},
+		maxOpen:  batchSize(),
+		files:    make(map[string][]byte, len(records)),
 		folders:  map[string]bool{},
 		listings: map[string]map[string]bool{},
 		gone:     map[string]bool{},
@@ -81,13 +97,12 @@ func (w *Writer) Write(records []command.Record) (*Result, error) {
 		p.root, err = openRoot(w.Dir)
 	}
 	if w.DryRun && errors.Is(err, fs.ErrNotExist) {
-		p.Created = slices.Sorted(maps.Keys(p.files))
+		p.Created = p.names
 		return &p.Result, nil
 	}
 	if err != nil {
 		return nil, directoryProblem(w.Dir, err)
 	}
-	defer func() { _ = p.root.Close() }()
 	p.run()
 	return &p.Result, nil
 }
@@ -117,10 +132,11 @@ func (w *Writer) SetKnown(files Hashes) {
 	clear(w.known)
 	for name, sum := range files {
 		file := path.Join(w.Dir, name)
-		if info, err := os.Lstat(file); err != nil || !info.Mode().IsRegular() || w.Filter.Skips(name) {
+		info, err := os.Lstat(file)
+		if err != nil || !info.Mode().IsRegular() || w.Filter.Skips(name) {
 			continue
 		}
-		if value, err := os.ReadFile(file); err == nil && sha256.Sum256(value) == sum {
+		if w.Cache.holds(name, info, sum, func(flag int) (*os.File, error) { return os.OpenFile(file, flag, 0) }) {
 			w.known[name] = sum
 		}
 	}
@@ -128,6 +144,7 @@ func (w *Writer) SetKnown(files Hashes) {
 
 // Clone returns an independent Writer that knows of the same earlier calls.
 func (w *Writer) Clone() *Writer {
+	w.init()
 	c := *w
 	c.known, c.Former = maps.Clone(w.known), maps.Clone(w.Former)
 	return &c
@@ -140,6 +157,9 @@ func (w *Writer) init() {
 	if w.Former == nil {
 		w.Former = Former{}
 	}
+	if w.Cache == nil {
+		w.Cache = Cache{}
+	}
 }
 
 // pass holds the state of one call of Write.
@@ -148,12 +168,18 @@ type pass struct {
 	Result
 	root     *os.Root
 	files    map[string][]byte          // the desired files
+	names    []string                   // their names, in order
 	folders  map[string]bool            // the desired directories
 	markers  []string                   // the directories that have a key of their own
 	held     []string                   // keys that cannot be written, and whose files must not be deleted
 	listings map[string]map[string]bool // the exact names in each directory that has been listed
 	gone     map[string]bool            // what a dry run would have deleted
 	changed  map[string]bool            // the directories that must be synced
+
+	open    []folder      // root, and the directories down to the current one
+	pending []pendingFile // the current batch
+	left    []folder      // the other directories that are open for that batch
+	maxOpen int           // limits pending and left together
 }
 
 func (p *pass) check(name string, err error) {
@@ -182,50 +208,48 @@ func (p *pass) collect(records []command.Record) {
 		case isMarker:
 			p.markers, p.folders[file] = append(p.markers, file), true
 		default:
-			p.files[file] = r.Value
+			p.names, p.files[file] = append(p.names, file), r.Value
 		}
-		for dir := path.Dir(file); dir != "."; dir = path.Dir(dir) {
+		for dir := path.Dir(file); dir != "." && !p.folders[dir]; dir = path.Dir(dir) {
 			p.folders[dir] = true
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(p.files)) {
+	slices.Sort(p.names)
+	p.names = slices.DeleteFunc(p.names, func(name string) bool {
 		if p.folders[name] {
 			p.check(name, errors.New("the key is also a prefix of other keys, and a file cannot also be a directory"))
 			p.held = append(p.held, name)
 			delete(p.files, name)
 		}
-	}
+		return p.folders[name]
+	})
 }
 
 // run deletes first, because a deleted file may be in the way of a new directory or the reverse.
 func (p *pass) run() {
 	if p.Prune {
-		p.prune(".", false)
+		p.prune(p.root, ".", false)
 	} else {
-		p.removeAbandoned()
 		p.deleteKnown()
 	}
+
+	p.open = []folder{{p.root, "."}}
+	defer func() { closeFolders(slices.Concat(p.open, p.left)) }()
+	_ = p.list(p.open[0]) // The lookup of an entry reports the error.
+	for name := range p.known {
+		top, _, _ := strings.Cut(name, "/")
+		p.OnlyChanges = p.OnlyChanges && p.listings["."][top]
+	}
 	for _, dir := range p.markers {
-		_, err := p.makeDir(dir)
+		_, err := p.enter(dir)
 		p.check(dir+"/", err)
 	}
-	for _, name := range slices.Sorted(maps.Keys(p.files)) {
+	for _, name := range p.names {
 		p.check(name, p.update(name, p.files[name]))
 	}
-	for dir := range p.changed {
-		p.check(dir+"/", syncDir(p.root, dir))
-	}
-}
-
-// removeAbandoned removes the temporary files that a killed run has left in the desired directories.
-func (p *pass) removeAbandoned() {
-	if p.DryRun {
-		return
-	}
-	atomicfile.RemoveAbandoned(p.root, ".")
-	for dir := range p.folders {
-		atomicfile.RemoveAbandoned(p.root, dir)
-	}
+	p.commit()
+	p.syncFolders()
+	maps.DeleteFunc(p.Cache, func(name string, _ cachedFile) bool { return !p.wants(name) })
 }
 
 func (p *pass) wants(name string) bool {
@@ -236,8 +260,13 @@ func (p *pass) wants(name string) bool {
 // prune deletes the files under dir that have no key, and the directories that this leaves empty. It
 // does not follow links. It reports whether it has deleted every entry of dir, and at least one. If a
 // file needs the place of dir or of a parent, inTheWay is true, and an empty dir counts as emptied too.
-func (p *pass) prune(dir string, inTheWay bool) (emptied bool) {
-	entries, err := listDir(p.root, dir)
+func (p *pass) prune(parent *os.Root, dir string, inTheWay bool) (emptied bool) {
+	var entries []fs.DirEntry
+	root, err := parent.OpenRoot(path.Base(dir))
+	if err == nil {
+		defer func() { _ = root.Close() }()
+		entries, err = listDir(root, ".")
+	}
 	p.check(dir+"/", err)
 	left := len(entries)
 	for _, e := range entries {
@@ -247,7 +276,7 @@ func (p *pass) prune(dir string, inTheWay bool) (emptied bool) {
 		case p.Filter.Skips(name):
 		case e.IsDir():
 			_, isFile := p.files[name]
-			if p.prune(name, inTheWay || isFile) && !p.folders[name] && p.remove(name) == nil {
+			if p.prune(root, name, inTheWay || isFile) && !p.folders[name] && p.remove(name) == nil {
 				left--
 			}
 		case p.wants(name), e.Type() == fs.ModeSymlink && p.folders[name]:
@@ -262,10 +291,14 @@ func (p *pass) prune(dir string, inTheWay bool) (emptied bool) {
 
 // deleteKnown deletes the files whose keys have disappeared since an earlier pass.
 func (p *pass) deleteKnown() {
-	for _, name := range slices.Sorted(maps.Keys(p.known)) {
-		if p.wants(name) {
-			continue
+	var unwanted []string
+	for name := range p.known {
+		if !p.wants(name) {
+			unwanted = append(unwanted, name)
 		}
+	}
+	slices.Sort(unwanted)
+	for _, name := range unwanted {
 		if info, err := p.root.Lstat(name); err != nil || !info.Mode().IsRegular() {
 			delete(p.known, name)
 			continue
@@ -286,7 +319,10 @@ func (p *pass) deleteKnown() {
 
 // protect calls Protect if it applies to the named file.
 func (p *pass) protect(name string, next []byte) error {
-	if info, _ := p.root.Lstat(name); p.Protect == nil || info == nil || !info.Mode().IsRegular() {
+	if p.Protect == nil {
+		return nil
+	}
+	if info, _ := p.root.Lstat(name); info == nil || !info.Mode().IsRegular() {
 		return nil
 	}
 	if sum, ok := p.known[name]; ok {
@@ -325,103 +361,48 @@ func (p *pass) remove(name string) error {
 	return nil
 }
 
-// find returns the entry that has exactly this name, or nil. If the file system finds an entry that its
-// directory does not list, it ignores case or Unicode normalization, and the entry has another name.
-func (p *pass) find(name string) (fs.FileInfo, error) {
-	info, err := p.lstat(p.root, name)
-	if errors.Is(err, fs.ErrNotExist) || p.gone[name] {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	dir, base := path.Dir(name), path.Base(name)
-	if !p.listings[dir][base] {
-		entries, err := listDir(p.root, dir)
-		if err != nil {
-			return nil, err
-		}
-		p.listings[dir] = map[string]bool{}
-		for _, e := range entries {
-			p.listings[dir][e.Name()] = true
-		}
-	}
-	if !p.listings[dir][base] {
-		return nil, errors.New("the file system does not distinguish " + name + " from an existing name that differs in case or accents")
-	}
-	return info, nil
-}
-
-// makeDir creates dir and its parents. It reports whether dir now exists, which it may not in a dry run.
-func (p *pass) makeDir(dir string) (exists bool, err error) {
-	if dir == "." {
-		return true, nil
-	}
-	if exists, err := p.makeDir(path.Dir(dir)); !exists {
-		return false, err
-	}
-	switch info, err := p.find(dir); {
-	case err != nil:
-		return false, err
-	case info != nil && !info.IsDir():
-		return false, errors.New(dir + " is a file or a symbolic link, not a directory")
-	case info != nil || p.DryRun:
-		return info != nil, nil
-	}
-	p.changed[path.Dir(dir)] = true
-	if err := p.root.Mkdir(dir, dirMode(p.Mode)); err != nil {
-		return false, err
-	}
-	parent, err := p.root.Stat(path.Dir(dir))
-	if err == nil {
-		err = p.root.Chmod(dir, dirMode(p.Mode)|parent.Mode()&fs.ModeSetgid) // regardless of the umask, as for files
-	}
-	if err == nil {
-		err = p.restoreDir(dir)
-	}
-	return err == nil, err
-}
-
-// update writes one file, unless it is current.
-func (p *pass) update(name string, value []byte) error {
+// update adds one file to the batch, unless it is current.
+func (p *pass) update(name string, value []byte) (err error) {
 	var old fs.FileInfo
-	dirExists, err := p.makeDir(path.Dir(name))
-	if dirExists {
-		old, err = p.find(name)
+	f := pendingFile{name: name, sum: sha256.Sum256(value)}
+	if p.OnlyChanges && p.known[name] == f.sum {
+		p.Unchanged++
+		return nil
+	}
+	if f.in, err = p.enter(path.Dir(name)); f.in.Root != nil {
+		old, err = p.find(f.in, name)
 	}
 	switch {
 	case err != nil:
 		return err
-	case old != nil && !old.Mode().IsRegular() && old.Mode().Type() != fs.ModeSymlink:
+	case old == nil:
+		f.isNew = true
+	case !old.Mode().IsRegular() && old.Mode().Type() != fs.ModeSymlink:
 		return errors.New("a directory or a special file has that name")
-	case old != nil && p.isCurrent(name, old, value):
+	case old.Size() == int64(len(value)) && p.isCurrent(f, old):
 		p.Unchanged++
-		p.known[name] = sha256.Sum256(value)
+		p.known[name] = f.sum
+		if cached := p.Cache[name]; !p.DryRun && !cached.reported {
+			cached.reported = true
+			p.Cache[name], p.Touched[name] = cached, true
+		}
 		return nil
-	case old != nil:
+	default:
 		if err := p.protect(name, value); err != nil {
 			return err
 		}
 	}
-	if !p.DryRun {
-		if err := p.replaceFile(name, value); err != nil {
-			return err
-		}
-		delete(p.Former, name)
-		p.changed[path.Dir(name)], p.known[name] = true, sha256.Sum256(value)
+	if p.DryRun {
+		p.count(f)
+		return nil
 	}
-	if old == nil {
-		p.Created = append(p.Created, name)
-	} else {
-		p.Updated = append(p.Updated, name)
-	}
-	return nil
+	return p.add(f, value)
 }
 
-func (p *pass) isCurrent(name string, info fs.FileInfo, value []byte) bool {
-	if !info.Mode().IsRegular() || info.Size() != int64(len(value)) || (p.Mode != 0 && info.Mode().Perm() != p.Mode) {
+// isCurrent reports whether the existing entry that info describes equals f.
+func (p *pass) isCurrent(f pendingFile, info fs.FileInfo) bool {
+	if !info.Mode().IsRegular() || (p.Mode != 0 && info.Mode().Perm() != p.Mode) {
 		return false
 	}
-	current, err := p.root.ReadFile(name)
-	return err == nil && bytes.Equal(current, value)
+	return p.Cache.holds(f.name, info, f.sum, func(flag int) (*os.File, error) { return f.in.OpenFile(path.Base(f.name), flag, 0) })
 }

@@ -1,5 +1,4 @@
-// Package keysync makes the keys under a prefix equal to a desired state, and follows a prefix as it
-// changes. It uses only the public client, so ACLs apply to it.
+// Package keysync finds the changes that make the keys under a prefix equal to a desired state.
 package keysync
 
 import (
@@ -11,7 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/feature/copying/keyplan"
+	"github.com/holdfast-db/holdfast/internal/keyplan"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -121,8 +120,7 @@ func (p *Plan) Count(a Action) (n int) {
 	return n
 }
 
-// CheckKey returns the reason why a node would reject key, or nil. Checking all keys first keeps a
-// plan of several steps from failing halfway.
+// CheckKey returns the reason why a node would reject key, or nil.
 func CheckKey(key string) error {
 	switch segments := strings.Split(key, "/"); {
 	case segments[0] == "":

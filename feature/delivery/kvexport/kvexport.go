@@ -5,6 +5,7 @@ import (
 	"bufio"
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io"
@@ -24,9 +25,9 @@ type Record struct {
 	Partial bool `json:"partial,omitempty"`
 	// Mode is origin.Mode. Unlike an extended attribute, it survives a pipe or a copy of the file.
 	Mode command.ACLMode `json:"acl_mode,omitempty"`
-	// Origin is set in strict mode on the first record.
+	// Origin is set on the first record.
 	Origin *OriginMark `json:"origin,omitempty"`
-	// More is set in strict mode on each NDJSON record except the last, so that a reader notices a missing end.
+	// More is set on each NDJSON record except the last, so that a reader notices a missing end.
 	More bool `json:"more_records,omitempty"`
 }
 
@@ -56,15 +57,17 @@ var ErrTruncated = errors.New("the export is truncated: its last record says tha
 func ParsePairs(r io.Reader) iter.Seq2[client.Pair, error] {
 	return func(yield func(client.Pair, error) bool) {
 		in, skipped := sniff.DecodeText(r)
-		d := json.NewDecoder(in)
+		d := jsontext.NewDecoder(in, jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true)) // parsePair checks the text
 		fail := func(err error) {
 			at := &FormatError{offset: skipped + d.InputOffset()}
-			var syntax *json.SyntaxError
+			var syntax *jsontext.SyntacticError
 			switch {
 			case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 				at.reason = "unexpected end of input"
+			case errors.Is(err, sniff.ErrNUL):
+				at.reason = err.Error()
 			case errors.As(err, &syntax):
-				at.offset, at.reason = skipped+syntax.Offset-1, "not JSON: "+syntax.Error()
+				at.offset, at.reason = skipped+syntax.ByteOffset, "not JSON: "+syntax.Err.Error()
 			default:
 				yield(client.Pair{}, fmt.Errorf("read the input: %w", err))
 				return
@@ -77,18 +80,18 @@ func ParsePairs(r io.Reader) iter.Seq2[client.Pair, error] {
 			return // nothing to import
 		}
 		if err == nil && inArray {
-			_, err = d.Token()
+			_, err = d.ReadToken()
 		}
 		if err != nil {
 			fail(err)
 			return
 		}
 
-		var last json.RawMessage
+		var last []byte
 		truncated := false
-		for !inArray || d.More() {
-			var raw json.RawMessage
-			if err := d.Decode(&raw); err != nil {
+		for !inArray || d.PeekKind() != ']' {
+			raw, err := d.ReadValue()
+			if err != nil {
 				if !inArray && errors.Is(err, io.EOF) {
 					if truncated || marksOf(last).More {
 						yield(client.Pair{}, ErrTruncated)
@@ -101,7 +104,7 @@ func ParsePairs(r io.Reader) iter.Seq2[client.Pair, error] {
 
 			// The next export of a concatenation begins at a record with an origin.
 			truncated = truncated || (bytes.Contains(raw, []byte(`"origin"`)) && marksOf(raw).Origin != nil && marksOf(last).More)
-			last = raw
+			last = append(last[:0], raw...) // the decoder reuses raw
 
 			p, reason := parsePair(raw)
 			if reason != "" {
@@ -113,11 +116,11 @@ func ParsePairs(r io.Reader) iter.Seq2[client.Pair, error] {
 			}
 		}
 
-		if _, err := d.Token(); err != nil { // the end of the array
+		if _, err := d.ReadToken(); err != nil { // the end of the array
 			fail(err)
 			return
 		}
-		if _, err := d.Token(); !errors.Is(err, io.EOF) {
+		if _, err := d.ReadToken(); !errors.Is(err, io.EOF) {
 			yield(client.Pair{}, &FormatError{offset: skipped + d.InputOffset(), reason: "unexpected data after the array"})
 		}
 	}
@@ -136,7 +139,7 @@ func parsePair(raw []byte) (client.Pair, string) {
 	var v struct {
 		Key       *string
 		Flags     uint64
-		Value     importValue
+		Value     json.RawMessage // nil only if the field is absent
 		TTL       string
 		Ephemeral bool
 		Maybe     bool `json:"maybe_ephemeral"`
@@ -149,7 +152,7 @@ func parsePair(raw []byte) (client.Pair, string) {
 	}
 	err := json.Unmarshal(raw, &v)
 	locked := v.Session != nil && v.Session != ""
-	p := client.Pair{Flags: v.Flags, Value: v.Value.bytes, TTL: v.TTL, Ephemeral: v.Ephemeral, MaybeEphemeral: v.Maybe || (locked && !v.Ephemeral)}
+	p := client.Pair{Flags: v.Flags, TTL: v.TTL, Ephemeral: v.Ephemeral, MaybeEphemeral: v.Maybe || (locked && !v.Ephemeral)}
 	if v.Key != nil {
 		p.Key = *v.Key
 	}
@@ -159,13 +162,15 @@ func parsePair(raw []byte) (client.Pair, string) {
 		return p, "expected a record, but found a JSON " + kind.Value
 	case errors.As(err, &kind):
 		return p, "the " + strings.ToLower(kind.Field) + " of the record cannot be a JSON " + kind.Value
-	case err != nil: // a base64 error does not name its field
-		return p, "the value is not base64: " + err.Error()
+	case err != nil:
+		return p, err.Error()
+	case v.Value != nil && json.Unmarshal(v.Value, &p.Value) != nil:
+		return p, "the value is not base64"
 	case v.Key == nil:
 		return p, "the record has no key"
 	case v.Op == "delete":
 		return p, "the record is a delete, which only holdfast backup journal recover can apply"
-	case !v.Value.given:
+	case v.Value == nil:
 		// A record may omit an empty value. But a record with an unknown field may have misspelled
 		// "value", and importing it would empty the key.
 		strict := json.NewDecoder(bytes.NewReader(raw))
@@ -180,17 +185,6 @@ func parsePair(raw []byte) (client.Pair, string) {
 		}
 	}
 	return p, ""
-}
-
-// importValue is a base64 value, or null for an empty value. given is false if the field is absent.
-type importValue struct {
-	bytes []byte
-	given bool
-}
-
-func (v *importValue) UnmarshalJSON(b []byte) error {
-	v.given = true
-	return json.Unmarshal(b, &v.bytes)
 }
 
 // BeginsArray reports whether the first byte after any white space is '['. It consumes no input.

@@ -75,37 +75,34 @@ func PlanReplacement(file io.Reader, previous, next command.BulkSource, after Co
 // asideStart is how every line of a set-aside file begins.
 const asideStart = `{"revision":`
 
-// NoteSetAside adds an effect to plan if in is a set-aside file. It consumes no input.
-func NoteSetAside(plan *command.Plan, in *bufio.Reader) {
+// PlanImport returns the effects of importing file, for a change that has no keys yet. It fails for a malformed record.
+// If a request fails, the plan has the effects that were found before.
+func PlanImport(ctx context.Context, c *client.Client, file io.Reader, change command.BulkChange) (plan command.Plan, _ error) {
+	in := bufio.NewReader(file)
 	if start, _ := in.Peek(len(asideStart)); string(start) == asideStart {
 		plan.Add(command.Effect{
 			Kind:    command.EffectOverwrite,
 			Summary: "a set-aside file may overwrite newer values, unless holdfast backup journal recover applies it",
 		})
 	}
-}
 
-// MaybeEphemeral is the summary of the effect of importing a record with client.Pair.MaybeEphemeral.
-const MaybeEphemeral = "a key may end with its session, but an imported copy is permanent"
-
-// PlanImport returns the effects of importing file, for a change that has no keys yet. It leaves reporting a
-// malformed record to the import. If a request fails, the plan has the effects that were found before.
-// The result unfit is set for a truncated export and for a set-aside file.
-func PlanImport(ctx context.Context, c *client.Client, file io.Reader, change command.BulkChange) (plan command.Plan, unfit bool, _ error) {
-	in := bufio.NewReader(file)
-	NoteSetAside(&plan, in)
-
+	var records int
 	var extent Extent
 	changed := map[string]fingerprint{}
 	for p, err := range ParsePairs(in) {
 		if errors.Is(err, ErrTruncated) {
 			plan.Add(command.Effect{Kind: command.EffectOverwrite, Summary: err.Error()})
+			break
 		}
-		if err != nil || p.Ephemeral {
+		records++
+		if err != nil {
+			return plan, fmt.Errorf("record %d: %w", records, err)
+		}
+		if p.Ephemeral {
 			continue
 		}
 		if p.MaybeEphemeral {
-			plan.Note(command.EffectLifetime, MaybeEphemeral, p.Key)
+			plan.Note(command.EffectLifetime, "a key may end with its session, but an imported copy is permanent", p.Key)
 		}
 		key := strings.TrimLeft(change.Prefix+p.Key, "/")
 		extent.Add(key)
@@ -133,9 +130,8 @@ func PlanImport(ctx context.Context, c *client.Client, file io.Reader, change co
 		}
 	}
 
-	unfit = plan.Kinds().Has(command.EffectOverwrite)
 	plan.Merge(found)
-	return plan, unfit, err
+	return plan, err
 }
 
 // fingerprint identifies the contents of a key.

@@ -6,8 +6,8 @@ import (
 )
 
 // Write writes the pairs that records produces, as a JSON array or, if lines is set, as one
-// object per line. The array is closed only if records succeeds. With markMore, the lines have Record.More.
-func Write(w io.Writer, lines, markMore bool, records func(each func(Record) error) error) error {
+// object per line. The array is closed only if records succeeds. Each line but the last has Record.More.
+func Write(w io.Writer, lines bool, records func(each func(Record) error) error) error {
 	before, between, after := "[\n\t", ",\n\t", "\n]\n"
 	if lines {
 		before, between, after = "", "\n", "\n"
@@ -32,9 +32,8 @@ func Write(w io.Writer, lines, markMore bool, records func(each func(Record) err
 	}
 
 	var held *Record // A record is written once it is known whether another follows.
-	marks := lines && markMore
 	err := records(func(p Record) (err error) {
-		if !marks {
+		if !lines {
 			return write(p)
 		}
 		if held != nil {

@@ -2,17 +2,14 @@ package origin_test
 
 import (
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 )
 
 func TestKVFiles_EverydayUseHasNoEffects(t *testing.T) {
-	clitest.StartStrictWithKeys(t, "app/a app/b app/c")
-	clitest.Enforce(t, os.Getenv("HOLDFAST_HTTP_ADDR"))
+	clitest.StartInDirWithKeys(t, "app/a app/b app/c")
 	clitest.WantNoWarning(t, "kv pull app/ d")
 	for _, text := range []string{"2", "\n", "3", "2"} {
 		clitest.SaveByRename(t, "d/a", text)
@@ -26,10 +23,8 @@ func TestKVFiles_EverydayUseHasNoEffects(t *testing.T) {
 	}
 }
 
-func TestKVFiles_EnforcedEffectsNeedAllow(t *testing.T) {
-	clitest.StartStrictWithKeys(t, "k")
-	clitest.Enforce(t, os.Getenv("HOLDFAST_HTTP_ADDR"))
-	t.Setenv(cliutil.StrictVariable, "")
+func TestKVFiles_EffectsNeedAllow(t *testing.T) {
+	clitest.StartInDirWithKeys(t, "k")
 	for i, c := range []struct{ steps, line, kind string }{
 		{"kv pull @ d; kv put @/a 2", "kv sync d @", "overwrite"},
 		{"kv pull @ d; kv delete @/b", "kv sync d @", "overwrite"},

@@ -18,27 +18,27 @@ var fileCommands = [...]string{
 	"kv sync d @", "kv sync --prune --yes d @", "kv load f.yaml @", "kv load --prune --yes f.yaml @",
 }
 
-// originMatrix has a row for each state of the files, with the steps that lead to it. A cell is the flag that the
-// command needs in strict mode, or "-" if it needs none.
+// originMatrix has a row for each state of the files, with the steps that lead to it. A cell is the kind of effect
+// that the command must accept, "force" for --force, or "-" if it needs no flag.
 var originMatrix = []struct{ state, steps, cells string }{
 	{"current", "fetch @", "- - - - - - -"},
-	{"edited", "fetch @; edit 2", "force force force - - - -"},
-	{"edited and stored", "fetch @; edit 2; store; kv put @/b 2", "- - - force force force force"},
-	{"outdated", "fetch @; kv put @/a 2", "- - - force force force force"},
-	{"key added", "fetch @; kv put @/new 1", "- - - - force - force"},
-	{"key deleted", "fetch @; kv delete @/a", "- - - force force force force"},
-	{"key deleted, fetched again", "fetch @; kv delete @/a; fetch @", "- - - force force - -"},
-	{"rolled back", "fetch @; edit bad; store; kv put @/a 1", "- - - force force force force"},
-	{"rolled back and corrected", "fetch @; edit bad; store; kv put @/a 1; edit good", "force force force - - - -"},
+	{"edited", "fetch @; edit 2", "- - - - - - -"},
+	{"edited and stored", "fetch @; edit 2; store; kv put @/b 2", "- - - overwrite overwrite overwrite overwrite"},
+	{"outdated", "fetch @; kv put @/a 2", "- - - overwrite overwrite overwrite overwrite"},
+	{"key added", "fetch @; kv put @/new 1", "- - - - overwrite - overwrite"},
+	{"key deleted", "fetch @; kv delete @/a", "- - - overwrite overwrite overwrite overwrite"},
+	{"key deleted, fetched again", "fetch @; kv delete @/a; fetch @", "- - - overwrite overwrite - -"},
+	{"rolled back", "fetch @; edit bad; store; kv put @/a 1", "- - - overwrite overwrite overwrite overwrite"},
+	{"rolled back and corrected", "fetch @; edit bad; store; kv put @/a 1; edit good", "- - - - - - -"},
 	{"other prefix", "kv cp --recurse @/ @x/; kv put @x/a 2; fetch @x", "force force force - - - -"},
 	{"other prefix, stored before", "kv cp --recurse @/ @x/; fetch @x; store; kv put @x/a 2; fetch @x", "force force force - - - -"},
 	{"left by other prefix", "kv put @x/only 1; kv pull @x d; fetch @", "- force - - - - -"},
-	{"shared with other prefix", "fetch @; kv put @x/only 1; kv pull @x d; kv put @/a 2", "- force - - - force force"},
+	{"shared with other prefix", "fetch @; kv put @x/only 1; kv pull @x d; kv put @/a 2", "- force - - - overwrite overwrite"},
 	{"nested other prefix", "fetch @; kv put @x/a 1; kv pull @x d/x", "- force - - - - -"},
-	{"nested same prefix", "fetch @; kv pull @/sub d/sub; kv put @/sub/a 2", "- - - force force force force"},
-	{"other cluster", "fetch @ OTHER; kv put @/a 2", "force force force allow-foreign allow-foreign allow-foreign allow-foreign"},
-	{"other cluster, copied", "fetch @ OTHER; copy; kv put @/a 2", "- - force allow-foreign allow-foreign allow-foreign allow-foreign"},
-	{"copied", "fetch @; copy; kv put @/a 2", "- - - force force force force"},
+	{"nested same prefix", "fetch @; kv pull @/sub d/sub; kv put @/sub/a 2", "- - - overwrite overwrite overwrite overwrite"},
+	{"other cluster", "fetch @ OTHER; kv put @/a 2", "force force force mismatch mismatch mismatch mismatch"},
+	{"other cluster, copied", "fetch @ OTHER; copy; kv put @/a 2", "- - - - - - -"},
+	{"copied", "fetch @; copy; kv put @/a 2", "- - - - - - -"},
 }
 
 // prepareFiles runs the steps of a row of originMatrix for a command, in a new working directory.
@@ -72,9 +72,9 @@ func prepareFiles(t *testing.T, steps, command, prefix, other string) {
 
 func TestOrigin_GuardsEachCommandInEachState(t *testing.T) {
 	long.Skip(t)
-	clitest.StartStrictWithKeys(t, "k")
+	clitest.StartInDirWithKeys(t, "k")
 	other := os.Getenv("HOLDFAST_HTTP_ADDR")
-	clitest.StartStrictWithKeys(t, "k")
+	clitest.StartInDirWithKeys(t, "k")
 	for i, row := range originMatrix {
 		for j, command := range fileCommands {
 			flag, prefix := strings.Fields(row.cells)[j], fmt.Sprintf("p%d-%d", i, j)
@@ -84,7 +84,7 @@ func TestOrigin_GuardsEachCommandInEachState(t *testing.T) {
 				if flag != "-" {
 					clitest.SucceedLines(t, strings.Replace(line+" --dry-run", "-o f.yaml --dry-run", "", 1))
 					clitest.WantLine(t, line, 1, "--allow ")
-					line += " --" + flag
+					line += strings.Replace(" --allow "+flag, "allow force", "force", 1)
 				}
 				clitest.SucceedLines(t, line)
 			})
@@ -111,14 +111,14 @@ func TestOrigin_GuardsEachCommandInEachState(t *testing.T) {
 	}
 }
 
-func TestOrigin_ProtectsSecretsInPipesAndPublicFiles(t *testing.T) {
-	clitest.StartStrictWithKeys(t, "k")
+func TestOrigin_ProtectsSecretsInDocumentsAndPublicFiles(t *testing.T) {
+	clitest.StartInDirWithKeys(t, "k")
 	open := "--http-addr=" + os.Getenv("HOLDFAST_HTTP_ADDR")
-	clitest.StartStrictWithACLs(t, "app/A")
-	for _, format := range []string{"--format=yaml", "--format=env"} {
-		text := clitest.SucceedLines(t, "kv render app/ "+format)
-		clitest.Run(t, text, "kv", "load", format, "-", "app/", open).WantResult(t, 1, "expose")
-		clitest.Run(t, text, "kv", "load", format, "-", "app/").WantResult(t, 0, "no changes")
+	clitest.StartInDirWithACLs(t, "app/A")
+	for _, file := range []string{"f.yaml", "f.env"} {
+		clitest.SucceedLines(t, "kv render app/ -o "+file)
+		clitest.WantLine(t, "kv load "+file+" app/ "+open, 1, "expose")
+		clitest.WantLine(t, "kv load "+file+" app/", 0, "no changes")
 	}
 	clitest.RedirectLine(t, "kv list app/", "A")
 	clitest.SucceedLines(t, "kv put app/A secret")
@@ -126,13 +126,11 @@ func TestOrigin_ProtectsSecretsInPipesAndPublicFiles(t *testing.T) {
 	clitest.WantNoWarning(t, "kv put app/A rotated", "kv pull app/ .")
 }
 
-func TestKVFiles_ReportSessionsTypesAndLeftovers(t *testing.T) {
-	clitest.StartStrictWithKeys(t, "app/a")
+func TestKVFiles_ReportSessionsAndLeftovers(t *testing.T) {
+	clitest.StartInDirWithKeys(t, "app/a")
 	clitest.AcquireKeyAt(t, os.Getenv("HOLDFAST_HTTP_ADDR"), clitest.SucceedLines(t, "session create --behavior delete"), "app/held", "1")
 	clitest.WantLine(t, "kv render app/", 0, "session")
 	clitest.WantLine(t, "kv pull app/ d", 0, "session")
-	clitest.SucceedLines(t, "kv delete app/a", "kv put --flags 72700001 app/n 1")
+	clitest.SucceedLines(t, "kv delete app/a", "kv put app/n 1")
 	clitest.WantLine(t, "kv pull app/ d", 0, "--prune would delete: a")
-	clitest.WantLine(t, "kv pull app/ e", 0, "types of app/n")
-	clitest.WantLine(t, "kv render app/ -o f.env", 0, "types of app/n")
 }

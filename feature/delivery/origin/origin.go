@@ -15,12 +15,6 @@ type Record struct {
 	Mode     command.ACLMode
 	Prefix   string
 	Revision uint64 `json:",omitzero"`
-	// Newest is the highest revision of any key in the output. It takes the place of Revision in a comment or
-	// an origin file, which must not change with writes to other prefixes.
-	Newest uint64 `json:",omitzero"`
-	// Check is a checksum of the document that a comment was written for, so that kv render renews the comment of
-	// an edited file. It is short, because it outlasts a secret that is removed from the file.
-	Check uint16 `json:",omitzero"`
 	// Earlier holds the values that Revision had before the last few runs of kv sync or kv load, newest first.
 	Earlier []uint64 `json:",omitzero"`
 	// Root is the root prefix of the token, to which Prefix is relative. It is "/" if the token has none.
@@ -34,10 +28,10 @@ type Record struct {
 	Directory bool          `json:",omitzero"`
 	Filter    keydir.Filter `json:",omitzero"`
 	Omitted   []uint32      `json:",omitzero"`
+	// Document is set for the output of kv render.
+	Document bool `json:",omitzero"`
 	// EmptyLayers holds the positions of the prefixes that gave no keys to a file that was rendered from several.
 	EmptyLayers []int `json:",omitzero"`
-	// Digest is the ContentDigest of an export, or of a rendered file when it was last written or loaded.
-	Digest string `json:",omitzero"`
 	// Listing is set for the JSON output of kv get or kv list. Unlike an export, it may omit keys without saying so.
 	Listing bool `json:",omitzero"`
 	// Parts holds the prefix of each export in a file, which may be a concatenation. They all begin with Prefix.
@@ -46,7 +40,7 @@ type Record struct {
 
 // Source returns the origin in the form that a server examines.
 func (o Record) Source() *command.BulkSource {
-	return &command.BulkSource{Cluster: o.Cluster, ACLMode: o.Mode, Root: o.Root, Prefix: o.Prefix, Revision: max(o.Revision, o.Newest), Partial: o.Partial}
+	return &command.BulkSource{Cluster: o.Cluster, ACLMode: o.Mode, Root: o.Root, Prefix: o.Prefix, Revision: o.Revision, Partial: o.Partial}
 }
 
 // maxOmitted keeps a record within the 4 KiB that ext4 has for all attributes of a file.

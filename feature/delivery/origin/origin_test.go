@@ -4,22 +4,20 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 )
 
 func TestOrigin_LimitsARepairToTheExportedPrefix(t *testing.T) {
-	clitest.StartStrictWithKeys(t, "n/shop-1/x n/shop-2/x")
+	clitest.StartInDirWithKeys(t, "n/shop-1/x n/shop-2/x")
 	clitest.RedirectLine(t, "kv export --all n/shop-", "n.json")
-	const repair = "compare n.json here --prefix n/ --repair a-to-b"
+	const repair = "copy compare n.json here --prefix n/ --repair a-to-b"
 	clitest.WantLine(t, repair, 0, "done: 2 equal")
 	clitest.WantNoWarning(t, "kv put n/shop-3/x 1", repair+" --yes", "kv put n/depot/x 1")
-	t.Setenv(cliutil.StrictVariable, "")
 	clitest.WantLine(t, repair, 1, "n/depot/x")
 	clitest.WantLine(t, repair+" --allow-empty", 0, "1 deleted")
 }
 
 func TestOrigin_KeepsKeysThatTheFilesNeverHeld(t *testing.T) {
-	clitest.StartStrictWithKeys(t, "p/a p/b p/c p/e u/a u/db u/db/host s/a s/b s/c")
+	clitest.StartInDirWithKeys(t, "p/a p/b p/c p/e u/a u/db u/db/host s/a s/b s/c")
 	clitest.SucceedLines(t, "kv pull --exclude e p/ excluded", "kv pull p/ d", "kv render p/ -o f.yaml", "kv pull s/ s")
 	clitest.WantLine(t, "kv sync --prune --yes excluded p/", 1, "p/e")
 	clitest.WantLine(t, "kv pull u/ u", 1, "could not be updated")
@@ -33,12 +31,12 @@ func TestOrigin_KeepsKeysThatTheFilesNeverHeld(t *testing.T) {
 	for _, change := range []string{"kv put p/a hotfix", "kv delete p/a"} {
 		clitest.SucceedLines(t, change)
 		clitest.WantLine(t, "kv sync d p/", 1, "p/a")
-		clitest.WantNoWarning(t, "kv sync d p/ --force")
+		clitest.WantNoWarning(t, "kv sync d p/ --allow overwrite")
 	}
 }
 
 func TestOrigin_AllowsRepeatedEditsAndSyncs(t *testing.T) {
-	clitest.StartStrictWithKeys(t, "p/a p/b p/e p/sub/a p/sub/b")
+	clitest.StartInDirWithKeys(t, "p/a p/b p/e p/sub/a p/sub/b")
 	clitest.SucceedLines(t, "kv pull --exclude e p/ top/p")
 	for _, args := range []string{"--exclude e top/p p/", "top/p/sub p/sub/", "--exclude e --all top /", "top/p other/ --allow mismatch", "--exclude e top/p p/"} {
 		for _, text := range []string{"1", "2", "", "3"} {
@@ -53,38 +51,36 @@ func TestOrigin_AllowsRepeatedEditsAndSyncs(t *testing.T) {
 	}
 }
 
-func TestTTLs_AreNotSilentlyAddedToPermanentKeys(t *testing.T) {
-	clitest.StartStrictWithKeys(t, "k")
+func TestTxn_MayGiveATTLThatItStates(t *testing.T) {
+	clitest.StartInDirWithKeys(t, "k")
 	clitest.EditFile(t, "renew", `[{"KV":{"Verb":"renew","Key":"k","TTL":"1h"}}]`)
 	clitest.EditFile(t, "set", `[{"KV":{"Verb":"set","Key":"k","Value":"MQ==","TTL":"1h"}}]`)
 	for _, line := range []string{"txn renew", "txn set"} {
-		clitest.SucceedLines(t, "kv put --force k 1")
-		clitest.WantLine(t, line, 1, "permanent")
-		clitest.WantNoWarning(t, line+" --force", line)
+		clitest.WantNoWarning(t, "kv put k 1", line)
 	}
 	clitest.WantNoWarning(t, "kv incr --ttl 1h new", "kv put --ttl 1h newer 1", "kv delete k", "txn set")
 }
 
 func TestBulkCopies_WarnOfAnEmptySource(t *testing.T) {
-	clitest.StartStrictWithKeys(t, "app/a")
-	for _, line := range []string{"kv export typo/", "send typo/ --to here/app/", "compare here here --prefix typo/"} {
+	clitest.StartInDirWithKeys(t, "app/a")
+	for _, line := range []string{"kv export typo/", "copy send typo/ --to here/app/", "copy compare here here --prefix typo/"} {
 		clitest.WantLine(t, line, 0, "warning: found no key")
 	}
 }
 
 func TestSecrets_AreNotLoadedOrPrintedToPublicFiles(t *testing.T) {
-	clitest.StartStrictWithKeys(t, "app/a")
+	clitest.StartInDirWithKeys(t, "app/a")
 	clitest.EditFile(t, "t.json", `{"AccessorID":"a","SecretID":"d209870b-c380-404b-b4e7-f38723b65051"}`)
 	clitest.WantLine(t, "kv load t.json app/", 1, "a saved token")
 	backup := t.TempDir()
-	clitest.SucceedLines(t, "backup set --to "+backup, "kv put app/a 2 --journaled backup --wait 1m", "backup off --yes")
-	clitest.RedirectLine(t, "journal print --json "+backup, "f")
+	clitest.SucceedLines(t, "backup set --to "+backup, "kv put app/a 2 --journaled backup --wait 1m", "backup off --yes --allow weaken-backup")
+	clitest.RedirectLine(t, "backup journal print --json "+backup, "f")
 	if !clitest.FileHasMode("f", 0o600) {
 		t.Error("other users can read the journal's values")
 	}
 }
 
 func TestCompare_WarnsIfBothSidesAreTheSame(t *testing.T) {
-	clitest.StartStrictWithKeys(t, "app/a")
-	clitest.WantLine(t, "compare here/app/ here --prefix app/", 0, "compared with themselves")
+	clitest.StartInDirWithKeys(t, "app/a")
+	clitest.WantLine(t, "copy compare here/app/ here --prefix app/", 0, "compared with themselves")
 }

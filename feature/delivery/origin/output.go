@@ -38,12 +38,8 @@ func (o Record) NoteKey(dir string, r command.Record) {
 
 // ContentDigest returns a short digest of a file's contents.
 func ContentDigest(contents []byte) string {
-	sum := sha256.Sum256(contents)
-	return DigestOfSum(sum[:])
+	return fmt.Sprintf("%.12x", sha256.Sum256(contents))
 }
-
-// DigestOfSum is like ContentDigest for a SHA-256 sum that is already known.
-func DigestOfSum(sum []byte) string { return fmt.Sprintf("%.12x", sum) }
 
 // RegularContents returns the contents of path, or nil unless it is a readable regular file of at most MaxDocument bytes.
 func RegularContents(path string) (contents []byte) {
@@ -57,9 +53,9 @@ func RegularContents(path string) (contents []byte) {
 const MaxDocument = 32 << 20
 
 // OfValue returns the origin of a file that becomes a single value. For a pulled file, Prefix is its whole key.
-func OfValue(path string, contents []byte) Record {
+func OfValue(path string) Record {
 	if n := KeyNoteAt(path); n.Name != "" {
 		return Record{Cluster: n.Cluster, Mode: n.Mode, Prefix: n.Prefix + n.Name}
 	}
-	return OfDocument(path, contents)[0]
+	return At(path)
 }

@@ -1,7 +1,6 @@
 package origin
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -11,7 +10,6 @@ import (
 	"math"
 	"net/http"
 	"os"
-	"path/filepath"
 	"strings"
 	"time"
 
@@ -19,9 +17,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/feature/delivery/keydir"
 	"github.com/holdfast-db/holdfast/feature/delivery/kvexport"
-	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/sniff"
 )
 
@@ -147,12 +143,12 @@ func Write(stdout io.Writer, path string, read func() Record) {
 
 // Reader returns a function that adds the ACL mode and the root of c to the next origin of path.
 func Reader(ctx context.Context, c *client.Client, hasToken bool, path string) func(Record) Record {
-	last, asked := At(path), "" // A watch asks each cluster for its mode only once.
+	last, asked := At(path), false // A watch asks each cluster for its mode only once.
 	return func(o Record) Record {
 		if o.Cluster == last.Cluster && o.Prefix == last.Prefix {
 			o.Mode = last.Mode
 		}
-		if o.Cluster != asked {
+		if !asked || o.Cluster != last.Cluster {
 			o.Mode = SourceMode(ctx, c, hasToken, o.Mode)
 			last.Root = ""
 			if o.Mode.Enforces() {
@@ -160,7 +156,7 @@ func Reader(ctx context.Context, c *client.Client, hasToken bool, path string) f
 			}
 		}
 		o.Site, o.Root = c.RootSite(), last.Root
-		last, asked = o, o.Cluster
+		last, asked = o, true
 		return o
 	}
 }
@@ -223,50 +219,6 @@ func (o Record) WithRecords(export io.Reader, limit int) Record {
 	}
 	o.Partial = o.Partial || o.Listing
 	return o
-}
-
-// In strict mode, a pulled directory has its origin in keydir.OriginFile too, which survives a copy.
-
-func readOriginFile(dir string) (o Record) {
-	_ = json.Unmarshal(RegularContents(filepath.Join(dir, keydir.OriginFile)), &o)
-	return o
-}
-
-// OfDirectory returns the origin of dir. The origin file takes precedence over an attribute from another pull.
-func OfDirectory(dir string) Record {
-	o, recorded := readOriginFile(dir), At(dir)
-	if o.Newest == 0 || o.isSameOutput(recorded) {
-		return recorded
-	}
-	o.Revision = o.Newest
-	return o
-}
-
-// WriteFile updates the origin file of dir, or creates it if create is set, and returns the Newest that it
-// has. If idle is set, that number stays, so that a program that watches the directory does not reload.
-func (o Record) WriteFile(dir string, create, idle bool, warn func(string)) uint64 {
-	last, next := readOriginFile(dir), o.portable()
-	if last.Newest == 0 && !create {
-		return 0
-	}
-	if idle && last.Newest != 0 && last.Cluster == o.Cluster {
-		next.Newest = min(last.Newest, next.Newest)
-	}
-	next.Directory, next.Filter, next.Partial = true, o.Filter, o.Partial
-	path, text := filepath.Join(dir, keydir.OriginFile), append(next.encode(), '\n')
-	if bytes.Equal(RegularContents(path), text) {
-		return next.Newest
-	}
-	// The file has no values, and every user who can copy the others must be able to copy it.
-	err := atomicfile.Replace(atomicfile.Host, path, atomicfile.Options{Mode: 0o644}, func(w io.Writer) error {
-		_, err := w.Write(text)
-		return err
-	})
-	if err != nil {
-		warn(fmt.Sprintf("cannot write %s, so kv sync cannot check a copy of the directory: %v", path, err))
-		return last.Newest
-	}
-	return next.Newest
 }
 
 // The time limits of the requests for the parts of an origin.

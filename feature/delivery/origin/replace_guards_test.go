@@ -23,13 +23,10 @@ func TestLogin_KeepsATokenThatNoLoginCreated(t *testing.T) {
 	}))
 	defer node.Close()
 	for _, text := range []string{saved, "# production\n" + saved} {
-		for strict := range 2 {
-			t.Setenv("HOLDFAST_STRICT", fmt.Sprint(strict))
-			t.Chdir(clitest.DirWith(t, map[string]string{"jwt": "jwt", "f": text}))
-			clitest.WantParts(t, clitest.Run(t, "", "login", "--http-addr", node.URL, "--method=m", "--bearer-token-file=jwt", "--token-sink-file=f"), strict, "not from a login")
-			if kept := clitest.FileEquals("f", []byte(text)); kept != (strict == 1) {
-				t.Errorf("strict=%d: kept=%v", strict, kept)
-			}
+		t.Chdir(clitest.DirWith(t, map[string]string{"jwt": "jwt", "f": text}))
+		clitest.WantParts(t, clitest.Run(t, "", "login", "--http-addr", node.URL, "--method=m", "--bearer-token-file=jwt", "--token-sink-file=f"), 1, "not from a login")
+		if !clitest.FileEquals("f", []byte(text)) {
+			t.Error("the token is lost")
 		}
 	}
 }
@@ -37,7 +34,6 @@ func TestLogin_KeepsATokenThatNoLoginCreated(t *testing.T) {
 func TestKVExport_KeepsANewerFile(t *testing.T) {
 	clitest.StartBootstrapped(t)
 	t.Chdir(t.TempDir())
-	t.Setenv("HOLDFAST_STRICT", "1")
 	for status, value := range []string{"1", "2"} { // Equal contents lose nothing.
 		clitest.Succeed(t, "kv", "put", "a/k", "1")
 		clitest.Succeed(t, "kv", "export", "a/", "-o", "f")
@@ -50,13 +46,12 @@ func TestKVExport_KeepsANewerFile(t *testing.T) {
 		clitest.Succeed(t, "kv", "put", "a/k", value)
 		clitest.WantParts(t, clitest.Run(t, "", "kv", "export", "a/", "-o", "f"), status)
 	}
-	clitest.Succeed(t, "kv", "export", "a/", "-o", "f", "--force")
+	clitest.Succeed(t, "kv", "export", "a/", "-o", "f", "--allow=overwrite")
 }
 
 func TestRestore_KeepsANewerSnapshotFile(t *testing.T) {
 	clitest.StartBootstrapped(t)
 	t.Chdir(t.TempDir())
-	t.Setenv("HOLDFAST_STRICT", "1")
 	for _, name := range []string{"old", "new"} {
 		clitest.Succeed(t, "kv", "put", "k", name)
 		clitest.Succeed(t, "snapshot", "save", name)
@@ -68,7 +63,6 @@ func TestRestore_KeepsANewerSnapshotFile(t *testing.T) {
 func TestKVPull_ObjectsToReplacingASymbolicLink(t *testing.T) {
 	clitest.StartBootstrapped(t)
 	t.Chdir(t.TempDir())
-	t.Setenv("HOLDFAST_STRICT", "1")
 	clitest.Succeed(t, "kv", "put", "a/k", "1")
 	if err := cmp.Or(os.Mkdir("d", 0o700), os.Symlink("real", "d/k")); err != nil {
 		t.Fatal(err)
@@ -84,12 +78,12 @@ func TestLogin_GuardsAnUnrelatedFile(t *testing.T) {
 	defer node.Close()
 	t.Chdir(clitest.DirWith(t, map[string]string{"jwt": "jwt", "config": `{"port":1}`, "empty": "\n"}))
 	login := "login --http-addr " + node.URL + " --method=m --bearer-token-file=jwt --token-sink-file="
-	clitest.WantGuarded(t, login+"config", "other than a token")
+	clitest.WantLine(t, login+"config", 1, "other than a token")
 	clitest.WantNoWarning(t, login+"empty", login+"new", login+"new")
 }
 
 func TestRestore_GuardsDeletingMostOfAPrefix(t *testing.T) {
-	clitest.StartStrictWithACLs(t, "app/a")
+	clitest.StartInDirWithACLs(t, "app/a")
 	clitest.SucceedLines(t, "snapshot save s")
 	for i := range 20 {
 		clitest.SucceedLines(t, fmt.Sprintf("kv put app/%d 1", i))

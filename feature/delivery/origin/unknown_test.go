@@ -9,7 +9,7 @@ import (
 
 // A copy has no attributes, like the output of an earlier release, or any file on some file systems.
 func TestOrigin_UpdatesOutputWithoutAttributes(t *testing.T) {
-	clitest.StartStrictWithKeys(t, "app/a app/db/gone app/same")
+	clitest.StartInDirWithKeys(t, "app/a app/db/gone app/same")
 	lines := []string{"kv pull app/ d", "kv render app/ -o f.yaml", "kv render app/ -o f.json", "kv render app/ -o f.env"}
 	clitest.SucceedLines(t, lines...)
 	clitest.SucceedLines(t, "kv put app/a 2", "kv delete app/db/gone")

@@ -24,7 +24,7 @@ func asOtherUser(t *testing.T, fn func()) {
 }
 
 func TestGuards_NoticeMissingFilePermissions(t *testing.T) {
-	clitest.StartStrictWithACLs(t, "app/a")
+	clitest.StartInDirWithACLs(t, "app/a")
 	clitest.SucceedLines(t, "snapshot save unreadable", "kv render app/ --mode 0644 -o foreign.yaml")
 	asOtherUser(t, func() {
 		clitest.WantLine(t, "kv export app/ -o unreadable", 0, "could not check")

@@ -21,10 +21,10 @@ import (
 // historyWait limits the wait for a past revision.
 const historyWait = 5 * time.Second
 
-// Effects returns the effects of the plan. The warnings are effects that must not stop a script, even in strict mode.
-func (p *Plan) Effects(ctx context.Context) (all command.Plan, warnings []command.Effect, err error) {
+// Effects returns the effects of the plan.
+func (p *Plan) Effects(ctx context.Context) (all command.Plan, err error) {
 	if len(p.Changes) == 0 {
-		return all, nil, nil
+		return all, nil
 	}
 
 	var balance effect.Balance
@@ -42,44 +42,29 @@ func (p *Plan) Effects(ctx context.Context) (all command.Plan, warnings []comman
 		for _, c := range o.changes {
 			change.Keys = append(change.Keys, command.BulkKey{Key: c.Key, Delete: c.Action == keysync.Delete})
 		}
-		if i == 0 && p.prune {
+		if i == 0 && p.options.Prune {
 			change.Pruned = balance.Lost()
+		}
+		if change.Renamed, err = p.renamedValues(ctx, o); err != nil {
+			return all, err
 		}
 		found, err := p.ask(ctx, change)
 		if err != nil {
-			return all, nil, err
-		}
-
-		// Released versions let a strict script promote files from one prefix to another again and again.
-		if !found.Enforced && change.Source != nil && o.Cluster == o.cluster && o.Prefix+o.folder != o.target {
-			warnings = append(warnings, take(&found, command.EffectMismatch)...)
-		}
-		if p.otherRoot && o.root != "" && o.root != o.Root {
-			warnings = append(warnings, take(&found, command.EffectExpose)...)
+			return all, err
 		}
 		all.Merge(found)
-		if err := p.addRenamedValues(ctx, o, &all); err != nil {
-			return all, nil, err
-		}
 	}
 
 	// If no name remains, every reader loses its keys, even if their values only get new names.
 	kept := len(p.Unchanged) + p.Count(keysync.Update)
-	if n := p.Count(keysync.Delete); p.prune && n > 0 && len(p.source.Records) > 0 && kept == 0 {
-		take(&all, command.EffectMassDelete)
+	if n := p.Count(keysync.Delete); p.options.Prune && n > 0 && len(p.source.Records) > 0 && kept == 0 {
+		all.Effects = slices.DeleteFunc(all.Effects, func(e command.Effect) bool { return e.Kind == command.EffectMassDelete })
 		summary := fmt.Sprintf("none of the keys under %q is in %s, so all of them are deleted", cmp.Or(p.source.Prefix, "/"), p.source.Name)
 		all.Add(command.Effect{Kind: command.EffectMassDelete, Summary: summary, Count: n, Required: true})
 	}
 
 	err = p.addOwnToken(ctx, &all)
-	return all, warnings, err
-}
-
-// take removes the effects of one kind from a plan, and returns them.
-func take(plan *command.Plan, kind command.EffectKind) []command.Effect {
-	taken := slices.DeleteFunc(slices.Clone(plan.Effects), func(e command.Effect) bool { return e.Kind != kind })
-	plan.Effects = slices.DeleteFunc(plan.Effects, func(e command.Effect) bool { return e.Kind == kind })
-	return taken
+	return all, err
 }
 
 // ask returns the effects that the server finds. A caller who may not write the keys can still preview the changes.
@@ -95,17 +80,14 @@ func (p *Plan) ask(ctx context.Context, change command.BulkChange) (command.Plan
 // The revision is left out if the only later writes are rollbacks, which the server would take for newer data.
 func (p *Plan) sourceOf(ctx context.Context, o *part, all *command.Plan) *command.BulkSource {
 	if o.Cluster == "" && o.Revision == 0 {
-		if p.source.partial {
-			return &command.BulkSource{Prefix: o.target, Partial: true}
-		}
 		return nil
 	}
 	source, past := o.Source(), p.pastOf(ctx, o.target)
-	source.Prefix, source.Partial, source.Revision = o.Prefix+o.folder, o.Partial || p.source.partial, 0
+	source.Prefix, source.Revision = o.Prefix+o.folder, 0
 	for _, c := range o.changes {
 		switch name := o.nameOf(c.Key); {
-		case !o.returns() || o.Revision == 0: // Joined documents have no single revision.
-			source.Partial = source.Partial || (p.prune && c.Action == keysync.Delete && o.Omits(name))
+		case !o.returns() || o.Revision == 0:
+			source.Partial = source.Partial || (p.options.Prune && c.Action == keysync.Delete && o.Omits(name))
 		case c.Action == keysync.Create:
 			note := origin.KeyNoteAt(filepath.Join(o.path, name))
 			switch last, _ := past(o.Revision, c.Key); {
@@ -138,14 +120,14 @@ func (p *Plan) pastOf(ctx context.Context, prefix string) pastReader {
 	}
 }
 
-// addRenamedValues adds the exposure of values that had another key than the origin of o implies. A file in a directory
+// renamedValues returns the values that had another key than the origin of o implies, for command.BulkChange.Renamed. A file in a directory
 // may have an origin of its own, and a flat format turns secret/pw into secret_pw or secret.pw.
-func (p *Plan) addRenamedValues(ctx context.Context, o *part, all *command.Plan) error {
+func (p *Plan) renamedValues(ctx context.Context, o *part) (groups []command.BulkChange, _ error) {
 	variables := map[string]string{}
 	if format := p.source.Format; format.IsFlat() && o.Cluster == o.cluster {
 		keys, _, err := p.client.Keys(ctx, o.Prefix, "", client.Stale())
 		if err != nil && !errors.Is(err, command.ErrForbidden) && !errors.Is(err, command.ErrNotOnEdge) {
-			return err
+			return nil, err
 		}
 		for _, key := range keys {
 			if name := strings.TrimPrefix(key, o.Prefix); format.Reloaded(name) != name {
@@ -153,24 +135,47 @@ func (p *Plan) addRenamedValues(ctx context.Context, o *part, all *command.Plan)
 			}
 		}
 	}
+	type renaming struct {
+		from command.BulkSource
+		to   string
+	}
+	open := map[renaming]int{} // the index of the group that takes further keys
 	for _, c := range o.changes {
 		name, from := o.nameOf(c.Key), o.Record
 		from.Prefix = variables[name]
 		if !p.source.IsDocument() {
-			from = origin.OfValue(filepath.Join(o.path, name), c.New.Value)
+			from = origin.OfValue(filepath.Join(o.path, name))
 		}
 		fromElsewhere := from.Cluster != o.Cluster || from.Prefix != o.Prefix+name
 		renamed := variables[name] != "" || (!p.source.IsDocument() && from.Mode.Enforces() && fromElsewhere)
 		if !renamed || c.Action == keysync.Delete {
 			continue
 		}
-		found, err := p.ask(ctx, command.BulkChange{Prefix: c.Key, Keys: []command.BulkKey{{Key: c.Key}}, Source: from.Source()})
-		if err != nil {
-			return err
+		r := renaming{from: *from.Source()}
+		r.from.Prefix, r.to = withoutCommonName(r.from.Prefix, c.Key)
+		r.from.Revision = 0 // It has no bearing on exposure.
+		i, ok := open[r]
+		if !ok || len(groups[i].Keys) == maxGroup {
+			i, open[r] = len(groups), len(groups)
+			groups = append(groups, command.BulkChange{Prefix: r.to, Source: &r.from})
 		}
-		all.Add(take(&found, command.EffectExpose)...)
+		groups[i].Keys = append(groups[i].Keys, command.BulkKey{Key: c.Key})
 	}
-	return nil
+	return groups, nil
+}
+
+// maxGroup is the number of keys of the greatest length that are sure to fit in one request.
+const maxGroup = 256
+
+// withoutCommonName removes the last segment of from, if to ends with it too. The keys of a renamed or flattened
+// folder thus get the same pair of prefixes.
+func withoutCommonName(from, to string) (_, _ string) {
+	name := from[strings.LastIndexByte(from, '/')+1:]
+	target, ok := strings.CutSuffix(to, name)
+	if !ok || (target != "" && keysync.CheckKey(target) != nil) {
+		return from, to
+	}
+	return strings.TrimSuffix(from, name), target
 }
 
 // addOwnToken adds an effect if the plan stores the secret of its own client.

@@ -2,7 +2,6 @@ package upload
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"io/fs"
 	"path"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/feature/delivery/document"
 	"github.com/holdfast-db/holdfast/feature/delivery/keysync"
 	"github.com/holdfast-db/holdfast/feature/delivery/origin"
 )
@@ -37,13 +37,7 @@ func (o *part) nameOf(key string) string { return o.folder + strings.TrimPrefix(
 // splitByOrigin groups the changes of a plan by the rendered file, or the nearest pulled directory, that they come from.
 func splitByOrigin(source Source, cluster, prefix string, plan *keysync.Plan) (origins []*part) {
 	if source.IsDocument() {
-		for _, o := range source.origins {
-			if len(source.origins) == 1 && o.Cluster == cluster && o.Prefix == prefix {
-				o.Revision = cmp.Or(o.Revision, o.Newest)
-			}
-			origins = append(origins, &part{Record: o, path: source.Name, target: prefix, cluster: cluster, changes: plan.Changes})
-		}
-		return origins
+		return []*part{{Record: source.origin, path: source.Name, target: prefix, cluster: cluster, changes: plan.Changes}}
 	}
 	found := map[string]*part{}
 	var nearest func(dir, folder, target string) *part
@@ -51,7 +45,7 @@ func splitByOrigin(source Source, cluster, prefix string, plan *keysync.Plan) (o
 		if found[dir] != nil {
 			return found[dir]
 		}
-		switch o, parent, base := origin.OfDirectory(dir), filepath.Dir(dir), filepath.Base(dir)+"/"; {
+		switch o, parent, base := origin.At(dir), filepath.Dir(dir), filepath.Base(dir)+"/"; {
 		case o.Revision != 0 || parent == dir:
 			found[dir] = &part{Record: o, path: dir, folder: folder, target: target, cluster: cluster}
 			origins = append(origins, found[dir])
@@ -82,6 +76,9 @@ type pastReader func(revision uint64, key string) (r command.Record, known bool)
 // Without such an edit, the change would only repeat the write that was rolled back.
 func (o *part) corrects(change keysync.Change, past pastReader) bool {
 	same := func(a, b command.Record) bool {
+		if min(a.Flags, b.Flags) == 0 && max(a.Flags, b.Flags) == document.QuotedFlags { // Both are strings.
+			a.Flags = b.Flags
+		}
 		return (a.Key == "") == (b.Key == "") && a.Content().Equal(b.Content())
 	}
 	last, known := past(o.Revision, change.Key)
@@ -100,32 +97,29 @@ func (o *part) corrects(change keysync.Change, past pastReader) bool {
 // maxEarlier is the number of runs of kv sync or kv load whose rollback corrects recognizes.
 const maxEarlier = 4
 
-// noteStored returns the origin after the plan has been applied to it, and marks the files as free of local edits if it has succeeded.
-func (o *part) noteStored(source Source, succeeded bool) origin.Record {
+// noteStored returns the origin after the plan has been applied to it, and marks the files as free of local edits.
+func (o *part) noteStored() origin.Record {
 	next := o.Record
 	if slices.ContainsFunc(o.changes, func(c keysync.Change) bool { return o.Omits(o.nameOf(c.Key)) }) {
 		next.Earlier = nil // The files never held the earlier states of that key.
 	} else if len(o.changes) > 0 {
 		next.Earlier = append([]uint64{o.Revision}, o.Earlier[:min(len(o.Earlier), maxEarlier-1)]...)
 	}
-	if succeeded {
-		next.Digest = source.digest
-		for _, change := range o.changes {
-			o.NoteKey(o.path, change.New)
-		}
+	for _, change := range o.changes {
+		o.NoteKey(o.path, change.New)
 	}
 	return next
 }
 
-// advance updates the record after a plan has been applied in whole or in part, so that the next plan does
+// advance updates the record after a plan has been applied, so that the next plan does
 // not take these writes for those of another client. The argument pruned is set if --prune has succeeded.
-func (o *part) advance(ctx context.Context, c *client.Client, source Source, succeeded, pruned bool) {
+func (o *part) advance(ctx context.Context, c *client.Client, source Source, pruned bool) {
 	// The plan's own listing lacks the keys that other clients have written in the meantime.
 	stored, meta, err := c.List(ctx, o.Prefix, client.Consistent())
 	if err != nil {
 		return
 	}
-	next := o.noteStored(source, succeeded)
+	next := o.noteStored()
 	next.Revision, next.Omitted = meta.Index, nil
 	if root, _ := filepath.Abs(source.Name); root == o.path {
 		next.Filter.Hidden = o.Filter.Hidden || source.Filter.Hidden

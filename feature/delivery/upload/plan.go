@@ -21,31 +21,40 @@ type Options struct {
 	Prune bool
 	// AllowEmpty lets a source without values, or an empty entry of a document, erase keys.
 	AllowEmpty bool
-	// AllowOtherRoot makes the exposure of files from another root prefix a warning.
-	AllowOtherRoot bool
+	// CAS, if not nil, is the revision at which the changes were reviewed.
+	CAS *uint64
 }
 
 // Plan holds the changes that store a Source.
 type Plan struct {
 	*keysync.Plan
-	client           *client.Client
-	source           Source
-	prune, otherRoot bool
-	stored           []command.Record
-	parts            []*part // the first one covers the whole prefix
+	client   *client.Client
+	source   Source
+	options  Options
+	revision uint64           // of the listing
+	listed   []command.Record // all keys under the prefix
+	stored   []command.Record // those that the source covers
+	parts    []*part          // the first one covers the whole prefix
 }
 
-// NewPlan compares a source with the keys that c has listed under its prefix, in the cluster with the given ID.
-func NewPlan(ctx context.Context, c *client.Client, source Source, cluster string, listed []command.Record, o Options) (_ *Plan, err error) {
-	p := &Plan{client: c, source: source, prune: o.Prune, otherRoot: o.AllowOtherRoot, stored: slices.DeleteFunc(slices.Clone(listed), source.ignores)}
+// NewPlan compares a source with the keys that c has listed under its prefix. meta belongs to that listing.
+func NewPlan(ctx context.Context, c *client.Client, source Source, listed []command.Record, meta client.Meta, o Options) (_ *Plan, err error) {
+	p := &Plan{client: c, source: source, options: o, revision: max(meta.Index, meta.Applied), listed: listed}
+	p.stored = slices.DeleteFunc(slices.Clone(listed), source.ignores)
+	if o.CAS != nil && (*o.CAS > p.revision || slices.ContainsFunc(p.stored, func(r command.Record) bool { return r.ModifyRevision > *o.CAS })) {
+		return nil, client.ErrPrefixChanged
+	}
 	rules := keysync.Options{KeepFlags: !source.IsDocument(), Delete: func(string) bool { return o.Prune }}
 	if source.IsDocument() {
 		rules.Conflicts = document.Superseded(source.Records, p.stored, source.Prefix)
+		if !o.Prune {
+			source.Records = document.Inherit(source.Records, p.stored, source.Prefix)
+		}
 	}
 	if p.Plan, err = keysync.NewPlan(source.Records, p.stored, rules); err != nil {
 		return nil, err
 	}
-	p.parts = splitByOrigin(source, cluster, source.Prefix, p.Plan)
+	p.parts = splitByOrigin(source, meta.ClusterID(), source.Prefix, p.Plan)
 	for _, part := range p.parts {
 		if part.Root != "" {
 			if part.root, err = origin.TokenRoot(ctx, c); err != nil && !errors.Is(err, command.ErrForbidden) {
@@ -56,10 +65,19 @@ func NewPlan(ctx context.Context, c *client.Client, source Source, cluster strin
 	return p, p.checkErasure(o.AllowEmpty)
 }
 
+// Again returns the plan for the same source and the current keys.
+func (p *Plan) Again(ctx context.Context) (*Plan, error) {
+	listed, meta, err := p.client.List(ctx, p.source.Prefix, client.Consistent())
+	if err != nil {
+		return nil, err
+	}
+	return NewPlan(ctx, p.client, p.source, listed, meta, p.options)
+}
+
 // checkErasure rejects a source that erases keys without having values to put in their place.
 func (p *Plan) checkErasure(allowEmpty bool) error {
 	s := p.source
-	merges, hasValues := s.IsDocument() && !p.prune, slices.ContainsFunc(s.Records, document.HasValue)
+	merges, hasValues := s.IsDocument() && !p.options.Prune, slices.ContainsFunc(s.Records, document.HasValue)
 	if merges && hasValues && document.ReplacesAll(s.Records, p.stored, s.Prefix) {
 		return problem.New("check the file and the prefix, or add --prune",
 			"nothing was changed, because %s would replace all keys under %q: one is a list, and the other a map", s.Name, cmp.Or(s.Prefix, "/"))
@@ -75,7 +93,7 @@ func (p *Plan) checkErasure(allowEmpty bool) error {
 	}
 	onlyValue := len(s.Records) == 1 && (!s.IsDocument() || len(p.stored) == 1) // such as a block list
 	for _, c := range p.Changes {
-		erases := (c.Action == keysync.Update && !onlyValue) || (c.Action == keysync.Delete && p.prune)
+		erases := (c.Action == keysync.Update && !onlyValue) || (c.Action == keysync.Delete && p.options.Prune)
 		if !hasValues && document.HasValue(c.Old) && erases {
 			return problem.New("check its contents, or add --allow-empty",
 				"nothing was changed, because %s has only empty values, and would erase %q", s.Name, c.Key)
@@ -93,27 +111,4 @@ func (p *Plan) Validate(ctx context.Context) error {
 			}
 		}
 	})
-}
-
-// Apply is like [keysync.Plan.Apply], and also updates the origin of the files.
-func (p *Plan) Apply(ctx context.Context, last ...client.WriteOption) (applied int, meta client.Meta, err error) {
-	applied, meta, err = p.Plan.Apply(ctx, p.client, last...)
-	for _, o := range p.parts {
-		if o.Revision != 0 && o.returns() {
-			o.advance(ctx, p.client, p.source, err == nil, p.prune && err == nil)
-		}
-	}
-	return applied, meta, err
-}
-
-// Await waits as opts demand for the state of a plan without changes. An upload may be repeated because the sites or
-// journals did not confirm the first time, and a transaction that only reads waits for the state that it has read.
-func (p *Plan) Await(ctx context.Context, opts ...client.WriteOption) (client.Meta, error) {
-	key := p.source.Prefix
-	if len(p.Unchanged) > 0 {
-		key = p.Unchanged[0].Key
-	}
-	_, meta, err := p.client.Txn(ctx, []client.TxnOp{{Verb: command.VerbGetOrEmpty, Key: key}}, opts...)
-	meta.Index = max(meta.Index, meta.Applied)
-	return meta, err
 }

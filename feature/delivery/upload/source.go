@@ -2,7 +2,6 @@
 package upload
 
 import (
-	"bytes"
 	"os"
 	"strings"
 
@@ -23,9 +22,7 @@ type Source struct {
 
 	folders map[string]bool // the prefixes of a directory's subdirectories
 	file    *os.File        // the document, if it is a regular file
-	origins []origin.Record // of the document
-	partial bool            // set if the document's comments show that it is incomplete
-	digest  string          // the origin.ContentDigest of the document
+	origin  origin.Record   // of the document
 }
 
 // Directory reads the files under dir as keys under prefix.
@@ -37,18 +34,16 @@ func Directory(dir, prefix string, filter keydir.Filter) (Source, error) {
 	return Source{Name: dir, Prefix: prefix, Records: contents.Records, Skipped: contents.Skipped, Filter: filter, folders: contents.Folders}, nil
 }
 
-// ReadOrigin sets the origin of a document from its file, which may be nil, its raw contents and its decoded text.
-func (s *Source) ReadOrigin(file *os.File, raw, text []byte) {
-	s.file, s.origins, s.digest = file, origin.OfDocument(origin.PathOf(file), text), origin.ContentDigest(raw)
-	markedPartial := bytes.HasPrefix(text, []byte(origin.PartialComment)) || bytes.Contains(text, []byte("\n"+origin.PartialComment))
-	needsEndComment := s.Format == document.YAML || s.Format == document.Properties
-	s.partial = markedPartial || (needsEndComment && origin.LacksEndComment(text))
-}
+// ReadOrigin sets the origin of a document from its file, which may be nil.
+func (s *Source) ReadOrigin(file *os.File) { s.file, s.origin = file, origin.OfDocument(file) }
 
 // IsDocument reports whether the source is a document. Its values can delete the keys of old ones, as a shorter list does.
 func (s *Source) IsDocument() bool { return s.Format != "" }
 
 // ignores reports whether a stored key is outside the scope of the source.
 func (s *Source) ignores(r command.Record) bool {
-	return !s.IsDocument() && (s.folders[r.Key] || s.Filter.Skips(strings.TrimPrefix(r.Key, s.Prefix)))
+	return s.folders[r.Key] || s.excludes(strings.TrimPrefix(r.Key, s.Prefix))
 }
+
+// excludes reports whether the source's filter skips a name, and all names below it.
+func (s *Source) excludes(name string) bool { return !s.IsDocument() && s.Filter.Skips(name) }

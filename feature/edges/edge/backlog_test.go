@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
-// followVersion calls see with each value of app/version that the different kinds of followers get at a node.
+// followVersion calls see with each value of app/version that the different kinds of watchers get at a node.
 func followVersion(h *agenttest.Host, ctx context.Context, running *sync.WaitGroup, see func(who, value string)) {
 	for _, wait := range []time.Duration{25 * time.Second, time.Minute} {
 		running.Go(func() {

@@ -104,9 +104,9 @@ type Edge struct {
 	copying, interrupted atomic.Bool
 	// doubt is set when a comparison has found a difference.
 	doubt atomic.Bool
-	// rolledBack is set while the replica is known to have revisions that the cluster has lost.
-	rolledBack atomic.Bool
-	// keepsLostPrefixes is set while the edge does not synchronize because of follower.losesPrefixes.
+	// hasLostWrites is set while the replica is known to have revisions that the cluster has lost.
+	hasLostWrites atomic.Bool
+	// keepsLostPrefixes is set while the edge does not synchronize because of feedReader.losesPrefixes.
 	keepsLostPrefixes atomic.Bool
 	// roomForPrefixes delays fetching added prefixes, and roomForSync every other synchronization.
 	roomForPrefixes, roomForSync edgedb.RoomWait
@@ -238,7 +238,7 @@ func (e *Edge) setUpstream(u *uplink) {
 	}
 	if old := e.upstream.Swap(u); old != nil {
 		old.leave()
-		old.link.Retire()
+		old.link.Drain()
 		stop := context.AfterFunc(e.ctx, old.link.Close)
 		go func() {
 			<-old.link.Done()
@@ -286,7 +286,7 @@ func (e *Edge) hello() command.Hello {
 
 // greeting returns the request of protocol.MethodGreet.
 func (e *Edge) greeting() []byte {
-	return bytesutil.MustJSON(protocol.Greeting{EdgeRecord: e.record(), Datacenter: e.cfg.Datacenter, Level: command.Level, Process: e.process})
+	return bytesutil.MustJSON(protocol.Greeting{EdgeRecord: e.record(), Datacenter: e.cfg.Datacenter, Protocol: command.Protocol, Process: e.process})
 }
 
 // cluster returns the cluster's identity and members, as stored in the edge's catalog.

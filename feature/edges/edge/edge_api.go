@@ -135,7 +135,7 @@ func (e *Edge) ask(ctx context.Context, q protocol.Query) ([]byte, error) {
 
 // ReadIndex asks the upstream for a revision that has every acknowledged write. Concurrent callers
 // share one request. The result's Index is that revision.
-func (e *Edge) ReadIndex(ctx context.Context, _ bool) (node.ReadIndex, error) {
+func (e *Edge) ReadIndex(ctx context.Context) (node.ReadIndex, error) {
 	return e.confirms.Do(ctx, func() (p node.ReadIndex, err error) {
 		p.AsOf = node.Now(e.Clock())
 		b, err := e.call(e.ctx, protocol.MethodConfirm, nil)

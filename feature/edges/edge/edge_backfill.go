@@ -14,9 +14,9 @@ import (
 
 // backfill fetches one page of the history that a shortcut or a synchronization has left out. It reports whether
 // it has, which is false if nothing is missing, the disk lacks room, or the upstream cannot send it yet.
-func (f *follower) backfill(ctx context.Context) (fetched bool, err error) {
+func (f *feedReader) backfill(ctx context.Context) (fetched bool, err error) {
 	replica := f.cfg.Replica
-	if d := replica.Deferred(); d.Until > 0 && f.from.interleaves() {
+	if d := replica.Deferred(); d.Until > 0 {
 		return f.replay(ctx, d) // comes first, because streams wait for it
 	}
 	ranges := replica.Unfilled()
@@ -24,7 +24,7 @@ func (f *follower) backfill(ctx context.Context) (fetched bool, err error) {
 	if waited := f.historyWaits.Swap(waits); waits && !waited {
 		f.log.Warn(noRoomForHistory)
 	}
-	if len(ranges) == 0 || waits || !f.from.interleaves() {
+	if len(ranges) == 0 || waits {
 		return false, nil
 	}
 	older := edgedb.OlderVersions{Oldest: ranges[0].Oldest}
@@ -49,7 +49,7 @@ func (f *follower) backfill(ctx context.Context) (fetched bool, err error) {
 }
 
 // replay is like backfill, for the next page of deferred changes.
-func (f *follower) replay(ctx context.Context, d edgedb.Deferred) (fetched bool, err error) {
+func (f *feedReader) replay(ctx context.Context, d edgedb.Deferred) (fetched bool, err error) {
 	size, resume := f.pageBytes(), f.unfinished.pageAt
 	req := d.Append(binary.AppendUvarint(nil, uint64(size>>10)))
 	req = bytesutil.AppendText(binary.AppendUvarint(req, uint64(resume.Size)), resume.Hash)

@@ -14,14 +14,14 @@ import (
 
 // closeGap reconciles the edge's catalog with the upstream's, if u has a gap. It stores its progress
 // as it goes, and changes u to the update that completes the catalog.
-func (f *follower) closeGap(ctx context.Context, u *protocol.Update) error {
+func (f *feedReader) closeGap(ctx context.Context, u *protocol.Update) error {
 	if u.Gap == protocol.GapNone {
 		return nil
 	}
 	if u.Head == nil {
 		return fmt.Errorf("%s sent a part of a catalog without a head", f.from.link.Peer.Name)
 	}
-	f.status.setLevel(false)
+	f.status.setCaughtUp(false)
 	r, head := protocol.NewReconciler(u.CatalogAfter(f.cfg.Replica.State().Catalog), u.Gap), *u.Head
 	for link := f.from.link; !r.Done(); {
 		if err := f.storeProgress(ctx, r, head); err != nil {
@@ -47,7 +47,7 @@ func (f *follower) closeGap(ctx context.Context, u *protocol.Update) error {
 
 // storeProgress applies as much of an unfinished reconciliation as is safe. upstream is the head of
 // the upstream.
-func (f *follower) storeProgress(ctx context.Context, r *protocol.Reconciler, upstream edgedb.Head) error {
+func (f *feedReader) storeProgress(ctx context.Context, r *protocol.Reconciler, upstream edgedb.Head) error {
 	state := f.cfg.Replica.State()
 	head := state.Head
 	if r.OnlyAdditions {

@@ -49,10 +49,6 @@ type uplink struct {
 
 func (u *uplink) currentRoute() protocol.Route { return *u.route.Load() }
 
-// interleaves reports whether the upstream sends updates during a synchronization, and can send the
-// newest versions of keys apart from their history.
-func (u *uplink) interleaves() bool { return u.welcome.Level >= command.LevelFleets }
-
 // close closes the link. u may be nil.
 func (u *uplink) close() {
 	if u != nil {
@@ -112,12 +108,11 @@ func (f *finder) find(ctx context.Context) (*uplink, error) {
 }
 
 // ownLinkOr returns a link to a member if this edge has keys, or a part of a transfer, that the
-// sibling would have to fetch again. The sibling then yields. It also prefers a member if the sibling
-// would stall a replay. Otherwise it returns the sibling.
+// sibling would have to fetch again. The sibling then yields. Otherwise it returns the sibling.
 func (f *finder) ownLinkOr(ctx context.Context, sibling *uplink) *uplink {
 	w, served := &sibling.welcome, f.edge.cfg.Replica.State().Served()
 	holdsMore := slices.ContainsFunc(w.Lacks, served.Covers)
-	if resumes := f.edge.interrupted.Load() && !w.Interrupted; !holdsMore && !resumes && !f.stallsReplay(sibling) {
+	if resumes := f.edge.interrupted.Load() && !w.Interrupted; !holdsMore && !resumes {
 		return sibling
 	}
 	ctx, cancel := context.WithTimeout(ctx, ownLinkTimeout)
@@ -128,11 +123,6 @@ func (f *finder) ownLinkOr(ctx context.Context, sibling *uplink) *uplink {
 	}
 	sibling.close()
 	return member
-}
-
-// stallsReplay reports whether this edge has deferred changes, and u is too old to send them.
-func (f *finder) stallsReplay(u *uplink) bool {
-	return !u.interleaves() && f.edge.cfg.Replica.Deferred().Until > 0
 }
 
 // jitter returns a random duration between half of d and d, so that a thousand edges do not act in
@@ -242,7 +232,7 @@ func (f *finder) isFresher(u *uplink) bool {
 		return true // it may have revocations, although it could not get or store the keys that came with them
 	case theirs.Revision < max(mine.Revision, mine.CatalogRevision) || theirs.Wall < mine.Wall:
 		return false
-	case theirs.Revision > mine.Revision, f.edge.cfg.Replica.Corruptions() != nil, u.interleaves() && len(u.welcome.Lacks) == 0 && !f.edge.isComplete():
+	case theirs.Revision > mine.Revision, f.edge.cfg.Replica.Corruptions() != nil, len(u.welcome.Lacks) == 0 && !f.edge.isComplete():
 		return true
 	}
 	proof, proven := f.edge.Proof()
@@ -335,10 +325,14 @@ func (f *finder) connect(ctx context.Context, address string, accepted *atomic.I
 		}
 		return nil, fmt.Errorf("%s did not respond", u.link.Peer.Name)
 	}
-	u.route.Store(&u.welcome.Route)
-	if u.link.PeerIsEdge {
-		e.relay.NoteLevel(u.link.Peer.ID, u.welcome.Level)
+	if u.welcome.Protocol < command.MinProtocol {
+		u.close()
+		return nil, &transport.RefusedError{
+			Peer: u.link.Peer.Name,
+			Err:  command.ErrCommandLevel.With("it runs a protocol version below %d; upgrade it", command.MinProtocol),
+		}
 	}
+	u.route.Store(&u.welcome.Route)
 	if len(u.welcome.Siblings) > 0 && f.edge.cfg.Replica.State().Catalog.Digest() == 0 {
 		f.remember(u.welcome.Siblings)
 	}

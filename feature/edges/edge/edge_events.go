@@ -28,9 +28,9 @@ type statusLog struct {
 	mu sync.Mutex // guards the fields below
 	// path names the nodes above the edge. It is empty while the edge has no path to a member, and
 	// pathless is then the time since which it has had none.
-	path     string
-	pathless time.Time
-	level    bool
+	path       string
+	pathless   time.Time
+	isCaughtUp bool
 	// failures counts the rounds of dialing that have failed in a row, and failure is the last one's error.
 	failures uint64
 	failure  error
@@ -58,7 +58,7 @@ func (s *statusLog) rerouted(u *uplink) {
 	case path == s.path:
 		return
 	case path == "":
-		s.pathless, s.level = time.Now(), false
+		s.pathless, s.isCaughtUp = time.Now(), false
 	case s.failures > 0:
 		s.log.Info("this edge is connected to the cluster again", "path", path, "after", time.Since(s.pathless).Round(time.Second))
 	default:
@@ -200,10 +200,10 @@ func (s *statusLog) diskState() command.DiskState {
 	return command.DiskFailed
 }
 
-func (s *statusLog) setLevel(level bool) {
+func (s *statusLog) setCaughtUp(caughtUp bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.level = level
+	s.isCaughtUp = caughtUp
 }
 
 func (s *statusLog) caughtUp(c command.CatchUp) {
@@ -230,7 +230,7 @@ func (s *statusLog) lastCompared() time.Time {
 }
 
 // fill sets the fields of a status that s records, and reports whether the edge has caught up.
-func (s *statusLog) fill(status *command.ReplicaStatus) (level bool) {
+func (s *statusLog) fill(status *command.ReplicaStatus) (caughtUp bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	status.FailedRequests, status.Refused, status.LastCatchUp, status.Edge.Verified = s.failures, refusalIn(s.failure), s.lastCatchUp, s.compared
@@ -238,5 +238,5 @@ func (s *statusLog) fill(status *command.ReplicaStatus) (level bool) {
 	if _, refused := errors.AsType[*transport.RefusedError](s.failure); s.failure != nil && !refused && s.path == "" {
 		status.Edge.ConnectError = linkCause(s.failure)
 	}
-	return s.level
+	return s.isCaughtUp
 }

@@ -96,12 +96,12 @@ func (e *Edge) announceFed(ctx context.Context, u *uplink) {
 	}
 }
 
-// follower is the edge's side of the feed on one link.
-type follower struct {
+// feedReader is the edge's side of the feed on one link.
+type feedReader struct {
 	*Edge
 	from *uplink
 	once bool // see Edge.follow
-	// paused is set if the follower serves a paused edge, which fetches only the catalog.
+	// paused is set if the feedReader serves a paused edge, which fetches only the catalog.
 	paused bool
 	page   pageSize
 	// loss holds the Lost and LostAfter of the last plan.
@@ -133,7 +133,7 @@ type follower struct {
 // follow applies the updates of u until that fails. If once is set, it returns as soon as the edge
 // has caught up.
 func (e *Edge) follow(ctx context.Context, u *uplink, once bool) error {
-	f := &follower{Edge: e, from: u, once: once}
+	f := &feedReader{Edge: e, from: u, once: once}
 	for {
 		err := f.begin(ctx)
 		if err == nil {
@@ -146,7 +146,7 @@ func (e *Edge) follow(ctx context.Context, u *uplink, once bool) error {
 }
 
 // begin agrees with the upstream on the edge's position, and synchronizes first if necessary.
-func (f *follower) begin(ctx context.Context) error {
+func (f *feedReader) begin(ctx context.Context) error {
 	f.from.placed.Store(false)
 	backoff := retry.Backoff{Min: 20 * time.Millisecond, Max: 200 * time.Millisecond}
 	for {
@@ -188,7 +188,7 @@ func (f *follower) begin(ctx context.Context) error {
 
 // sendPosition sends the edge's position, which makes the upstream continue from there. It returns the
 // upstream's plan, and the update that brings the catalog up to date. wait is as in position.
-func (f *follower) sendPosition(ctx context.Context, wait time.Duration) (_ protocol.Plan, u protocol.Update, _ error) {
+func (f *feedReader) sendPosition(ctx context.Context, wait time.Duration) (_ protocol.Plan, u protocol.Update, _ error) {
 	state := f.cfg.Replica.State()
 	p := protocol.FollowStart{
 		Head:       state.Head,
@@ -247,7 +247,7 @@ func (f *follower) sendPosition(ctx context.Context, wait time.Duration) (_ prot
 }
 
 // stillLeadsHome asks the upstream whether it still has a path to a member.
-func (f *follower) stillLeadsHome(ctx context.Context) bool {
+func (f *feedReader) stillLeadsHome(ctx context.Context) bool {
 	w, err := protocol.FromJSON[protocol.Welcome](f.from.link.Call(ctx, protocol.MethodGreet, f.greeting(), 0))
 	if err == nil {
 		f.from.route.Store(&w.Route)
@@ -257,7 +257,7 @@ func (f *follower) stillLeadsHome(ctx context.Context) bool {
 
 // fetchAll follows the upstream, and whenever it has caught up, fetches the prefixes and the history
 // that the edge lacks. It returns errRestart if the edge has to begin again.
-func (f *follower) fetchAll(ctx context.Context) (err error) {
+func (f *feedReader) fetchAll(ctx context.Context) (err error) {
 	replica := f.cfg.Replica
 	began, from, applied := time.Now(), replica.State().Head.Revision, f.counts.changes.Load()
 	received := f.received
@@ -265,7 +265,7 @@ func (f *follower) fetchAll(ctx context.Context) (err error) {
 		if busy, err = f.advance(ctx, busy); err != nil {
 			return err
 		} else if busy {
-			f.status.setLevel(false)
+			f.status.setCaughtUp(false)
 			continue
 		}
 
@@ -278,7 +278,7 @@ func (f *follower) fetchAll(ctx context.Context) (err error) {
 
 		noRoom := f.roomForPrefixes.Check(replica)
 		caughtUp = true
-		if !replica.State().Held.Includes(f.offered) && f.from.interleaves() && (noRoom == nil || f.once) {
+		if !replica.State().Held.Includes(f.offered) && (noRoom == nil || f.once) {
 			if err := f.extend(ctx); err != nil {
 				return fmt.Errorf("fetch the added prefixes from %s: %w", f.from.link.Peer.Name, err)
 			}
@@ -290,7 +290,7 @@ func (f *follower) fetchAll(ctx context.Context) (err error) {
 			f.copying.Store(false)
 			f.interrupted.Store(false)
 		}
-		f.status.setLevel(noRoom == nil)
+		f.status.setCaughtUp(noRoom == nil)
 		if f.status.writeProblem() != "" {
 			f.status.noteWrite(nil) // the edge has caught up, so its disk accepts writes again
 			f.rerouted.Notify()
@@ -310,7 +310,7 @@ func (f *follower) fetchAll(ctx context.Context) (err error) {
 
 // advance applies the next update, and reports whether more are waiting. If hurry is set, the upstream
 // responds at once.
-func (f *follower) advance(ctx context.Context, hurry bool) (more bool, err error) {
+func (f *feedReader) advance(ctx context.Context, hurry bool) (more bool, err error) {
 	u, err := f.fetch(ctx, hurry)
 	switch {
 	case err != nil:
@@ -331,7 +331,7 @@ func (f *follower) advance(ctx context.Context, hurry bool) (more bool, err erro
 }
 
 // fetch gets the next update and applies it. If hurry is set, the upstream responds at once.
-func (f *follower) fetch(ctx context.Context, hurry bool) (protocol.Update, error) {
+func (f *feedReader) fetch(ctx context.Context, hurry bool) (protocol.Update, error) {
 	link := f.from.link
 	req := protocol.FetchRequest{Wait: protocol.RemoteWait, MaxBytes: f.pageBytes()}
 	if s := f.syncing; s != nil && s.rounds > 1 {
@@ -395,7 +395,7 @@ func (f *follower) fetch(ctx context.Context, hurry bool) (protocol.Update, erro
 	}
 
 	if u.HasProof {
-		f.rolledBack.Store(false) // the cluster may have regained the revisions
+		f.hasLostWrites.Store(false) // the cluster may have regained the revisions
 		f.reader.Prove(sent.Before(-min(u.Proof, took)))
 	} else if asOf := f.from.currentRoute().FreshAsOf; !u.More && asOf.After(f.cfg.Replica.LastFresh()) {
 		f.cfg.Replica.RecordFresh(asOf)
@@ -405,7 +405,7 @@ func (f *follower) fetch(ctx context.Context, hurry bool) (protocol.Update, erro
 
 // checkRoute returns errNoPath if the upstream has become part of a cycle, or has had no path to a
 // member for longer than it takes to move to another.
-func (f *follower) checkRoute() error {
+func (f *feedReader) checkRoute() error {
 	switch r := f.from.currentRoute(); {
 	case slices.Contains(r.Path, f.cfg.Self.Name):
 		return errNoPath
@@ -420,12 +420,12 @@ func (f *follower) checkRoute() error {
 }
 
 // apply writes the whole revisions and the catalog of an update to the replica.
-func (f *follower) apply(ctx context.Context, u *protocol.Update) error {
+func (f *feedReader) apply(ctx context.Context, u *protocol.Update) error {
 	return f.store(ctx, f.unfinished.take(f.cfg.Replica.State().Head, u), u)
 }
 
 // store writes a step and the catalog of its update to the replica.
-func (f *follower) store(ctx context.Context, s step, u *protocol.Update) error {
+func (f *feedReader) store(ctx context.Context, s step, u *protocol.Update) error {
 	state := f.cfg.Replica.State()
 	next := edgedb.Update{Head: s.head, Catalog: u.Catalog}
 	last := s.staged // the position of the last change that becomes visible
@@ -484,7 +484,7 @@ func (f *follower) store(ctx context.Context, s step, u *protocol.Update) error 
 // up to date, and offers its siblings no path, so that another takes over. It then has to begin again,
 // so persist returns errRestart if write has succeeded only after a failure. It also does so if the site's
 // subset changes or the edge can no longer continue from its revision, because the write may no longer be needed.
-func (f *follower) persist(ctx context.Context, write func() error) error {
+func (f *feedReader) persist(ctx context.Context, write func() error) error {
 	err := write()
 	switch {
 	case !isDiskFault(err):
@@ -500,7 +500,7 @@ func (f *follower) persist(ctx context.Context, write func() error) error {
 	defer func() { f.unwritable = false }()
 	for backoff := (retry.Backoff{Min: 250 * time.Millisecond, Max: protocol.RemoteWait}); isDiskFault(err); err = write() {
 		f.status.noteWrite(err)
-		f.status.setLevel(false)
+		f.status.setCaughtUp(false)
 		f.rerouted.Notify()
 		if f.once {
 			return err
@@ -539,7 +539,7 @@ func isDiskFault(err error) bool {
 
 // refreshCatalog gets the catalog without any changes of keys. The response also tells the edge if it
 // has been removed. wait is as in position.
-func (f *follower) refreshCatalog(ctx context.Context, wait time.Duration) error {
+func (f *feedReader) refreshCatalog(ctx context.Context, wait time.Duration) error {
 	plan, u, err := f.sendPosition(ctx, wait)
 	f.overtaken = plan.Target != nil && plan.Target.Revision > f.cfg.Replica.State().Head.Revision
 	if errors.Is(err, command.ErrNotReady) {
@@ -557,7 +557,7 @@ func (f *follower) refreshCatalog(ctx context.Context, wait time.Duration) error
 }
 
 // sendReport sends the edge's report if it has changed. It is for the times when the edge does not fetch.
-func (f *follower) sendReport(ctx context.Context) error {
+func (f *feedReader) sendReport(ctx context.Context) error {
 	report := bytesutil.MustJSON(f.report())
 	if bytes.Equal(report, f.reported) {
 		return nil
@@ -575,12 +575,12 @@ func (e *Edge) isStalled() bool {
 
 // report returns the report for a request that is about to be sent. It must not be older than the last
 // response, because the upstream takes it as proof that the siblings were alive then.
-func (f *follower) report() protocol.Report {
+func (f *feedReader) report() protocol.Report {
 	r := f.ownReport()
 	r.Paused = f.paused
 	if !r.Paused {
 		f.fed = f.server.Fed()
-		r.Fed, r.InOrder = f.fed, f.relay.hasOlderSibling()
+		r.Fed = f.fed
 	}
 	return r
 }

@@ -39,7 +39,7 @@ func (e *Edge) replicaFaults() (list []command.Condition) {
 	if e.keepsLostPrefixes.Load() {
 		return append(list, condition.PrefixesLost.At(e.subject(), "%s", e.lostPrefixesReason()))
 	}
-	addIf(e.rolledBack.Load(), condition.ReplicaRolledBack, rolledBackReason)
+	addIf(e.hasLostWrites.Load(), condition.ReplicaRolledBack, lostWritesReason)
 	if err := e.roomForPrefixes.Problem(); err != nil {
 		list = append(list, condition.PrefixesTooLarge.At(e.subject(), "%v", err))
 	}

@@ -105,7 +105,7 @@ func (f *finder) betterSibling(ctx context.Context, u *uplink) *uplink {
 	}
 	siblings := f.survey(ctx, fed)
 	better := keepBest(siblings, func(s *uplink) bool {
-		return f.isRelay(s) && !f.stallsReplay(s) && (u.link.PeerIsEdge || s.claim().compare(mine) < 0)
+		return f.isRelay(s) && (u.link.PeerIsEdge || s.claim().compare(mine) < 0)
 	}, compareSiblings)
 	if better == nil {
 		closeAll(siblings)

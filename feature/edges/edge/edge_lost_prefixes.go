@@ -19,7 +19,7 @@ import (
 // that of the last choice. The repair of a corrupt replica waits too, because it would delete the prefixes.
 
 // losesPrefixes reports whether the catalog next withdraws keys that the edge serves only because of a recovery.
-func (f *follower) losesPrefixes(next *edgedb.Catalog) bool {
+func (f *feedReader) losesPrefixes(next *edgedb.Catalog) bool {
 	state := f.cfg.Replica.State()
 	e, _ := next.Get(edgedb.EntrySubset)
 	return e.ModifyRevision <= cmp.Or(f.loss.LostAfter, state.Head.Revision) && !next.Subset().Includes(state.Served()) &&
@@ -28,8 +28,8 @@ func (f *follower) losesPrefixes(next *edgedb.Catalog) bool {
 }
 
 // awaitKeyChoice follows only the catalog for as long as the edge keeps lost prefixes.
-func (f *follower) awaitKeyChoice(ctx context.Context) error {
-	f.status.setLevel(false)
+func (f *feedReader) awaitKeyChoice(ctx context.Context) error {
+	f.status.setCaughtUp(false)
 	if f.once {
 		return errors.New(f.lostPrefixesReason())
 	}

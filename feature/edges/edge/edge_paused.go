@@ -61,7 +61,7 @@ func (e *Edge) reportPause(ctx context.Context, u *uplink) error {
 	if u.link.PeerIsEdge {
 		period = protocol.SiblingWait
 	}
-	f := &follower{Edge: e, from: u, paused: true}
+	f := &feedReader{Edge: e, from: u, paused: true}
 	var sent *command.NodeHealth
 	for {
 		r := f.report()

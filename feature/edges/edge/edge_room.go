@@ -28,7 +28,7 @@ const (
 
 // abandon removes a working copy that has filled the disk, and delays the next attempt. problem names the
 // data that did not fit.
-func (f *follower) abandon(wait *edgedb.RoomWait, problem string, cause error) error {
+func (f *feedReader) abandon(wait *edgedb.RoomWait, problem string, cause error) error {
 	f.cfg.Replica.DiscardWork()
 	f.dropUnfinished()
 	err := fmt.Errorf("%s; free some space, or narrow the site policy: %w", problem, cause)
@@ -43,13 +43,13 @@ func (f *follower) abandon(wait *edgedb.RoomWait, problem string, cause error) e
 }
 
 // dropUnfinished makes the feed continue at the replica's own position, after an update may have been dropped.
-func (f *follower) dropUnfinished() {
+func (f *feedReader) dropUnfinished() {
 	f.unfinished = unfinished{}
 }
 
 // makeRoom gives up the withdrawn prefixes and the history that a synchronization to target would drop at
 // its end, so that the replica can free their space first. It returns errRestart if there were any.
-func (f *follower) makeRoom(ctx context.Context, old *edgedb.State, target edgedb.Head) error {
+func (f *feedReader) makeRoom(ctx context.Context, old *edgedb.State, target edgedb.Head) error {
 	head := old.Head
 	if target.Revision > head.Revision && f.knowsOutages() { // otherwise the history may have to be set aside
 		protocol.Compaction{Oldest: target.Oldest, Buried: target.Buried}.ApplyTo(&head)
@@ -61,7 +61,7 @@ func (f *follower) makeRoom(ctx context.Context, old *edgedb.State, target edged
 }
 
 // patch tries to repair corrupt records without a copy of the replica, and reports whether it has.
-func (f *follower) patch(ctx context.Context, head edgedb.Head) bool {
+func (f *feedReader) patch(ctx context.Context, head edgedb.Head) bool {
 	f.patching = true
 	err := f.cfg.Replica.Patch(head, func(sel command.Versions) ([]command.Change, error) {
 		p, err := f.nextPage(ctx, []command.Versions{sel}, false)
@@ -79,7 +79,7 @@ func (f *follower) patch(ctx context.Context, head edgedb.Head) bool {
 
 // hasRoomForHistory reports whether the next page of history leaves room for a synchronization. It is
 // checked in advance, because history goes into the replica's own file.
-func (f *follower) hasRoomForHistory() bool {
+func (f *feedReader) hasRoomForHistory() bool {
 	fits := func() bool { return f.cfg.Replica.HasRoomToGrow(2 * int64(f.page.get())) } // bbolt half fills its pages
 	if !fits() {
 		f.page = pageSize{}

@@ -50,14 +50,14 @@ func (e *Edge) Self() command.Member {
 		RaftAddr: s.Address,
 		HTTPAddr: s.HTTP,
 		Version:  s.Version,
-		Level:    command.Level,
+		Level:    command.Protocol,
 	}
 }
 
 // record returns the record under which the edge registers.
 func (e *Edge) record() command.EdgeRecord {
 	r := e.cfg.Self
-	r.Version = nodestatus.Build{Version: r.Version, Level: command.Level}.String()
+	r.Version = nodestatus.Build{Version: r.Version, Protocol: command.Protocol}.String()
 	return r
 }
 
@@ -109,8 +109,8 @@ func (e *Edge) LastContact() (since time.Duration, ok bool) {
 	return time.Since(e.status.started), false
 }
 
-// rolledBackReason describes an edge while Edge.rolledBack is set.
-const rolledBackReason = "this edge serves changes that the cluster lost in a disk revert or a site promotion, until it has synchronized"
+// lostWritesReason describes an edge while Edge.hasLostWrites is set.
+const lostWritesReason = "this edge serves changes that the cluster lost in a disk revert or a site promotion, until it has synchronized"
 
 // cannotRecordReason describes an edge whose disk does not even take revocations.
 const cannotRecordReason = "this edge cannot record revocations, so after a restart it may serve a withdrawn prefix and " + command.MayAcceptDeletedToken
@@ -124,8 +124,8 @@ func (e *Edge) degraded() string {
 	if e.keepsLostPrefixes.Load() && !slices.Contains(reasons, e.lostPrefixesReason()) {
 		reasons = append(reasons, e.lostPrefixesReason())
 	}
-	if e.rolledBack.Load() {
-		reasons = append(reasons, rolledBackReason)
+	if e.hasLostWrites.Load() {
+		reasons = append(reasons, lostWritesReason)
 	}
 	if err := e.roomForPrefixes.Problem(); err != nil {
 		reasons = append(reasons, err.Error())
@@ -223,24 +223,24 @@ func (e *Edge) ReplicaStatus() command.ReplicaStatus {
 		s.Damaged = []command.Corruption{{Table: "file", Problem: err.Error()}}
 	}
 
-	level := e.status.fill(&s)
+	caughtUp := e.status.fill(&s)
 	switch settling := e.status.cutOffFor() < readreplica.DefaultContactLimit; {
 	case s.Disk == command.DiskStalled:
-		s.Status = "stalled"
+		s.Status = command.ReplicaStalled
 	case s.Disk == command.DiskFailed:
-		s.Status = "failed"
+		s.Status = command.ReplicaFailed
 	case len(s.Damaged) > 0:
-		s.Status = "damaged"
+		s.Status = command.ReplicaDamaged
 	case e.Paused():
-		s.Status = "paused"
+		s.Status = command.ReplicaPaused
 	case !r.Home && settling && s.Staleness < 0:
-		s.Status = "starting"
+		s.Status = command.ReplicaStarting
 	case !r.Home && !settling, r.Home && !r.Fresh:
-		s.Status = "cut-off"
-	case !r.Home || !level || s.Staleness < 0:
-		s.Status = "catching-up"
+		s.Status = command.ReplicaCutOff
+	case !r.Home || !caughtUp || s.Staleness < 0:
+		s.Status = command.ReplicaCatchingUp
 	default:
-		s.Status = "level"
+		s.Status = command.ReplicaCaughtUp
 	}
 	return s
 }
@@ -292,7 +292,7 @@ func (e *Edge) LocalSites() (sites []command.Site, revision uint64, _ error) {
 		site := &sites[len(sites)-1]
 		site.Servers = append(site.Servers, command.Server{
 			ID: m.ID, Name: m.Name, Address: m.RaftAddr, HTTP: m.HTTPAddr, Role: m.Role, Voter: m.Role == command.RoleVoter,
-			State: "unknown", LastContact: "never", Lag: command.Lag{Seconds: -1, ETA: -1}, Version: m.Version, Level: m.Level,
+			State: command.ReplicaUnknown, LastContact: "never", Lag: command.Lag{Seconds: -1, ETA: -1}, Version: m.Version, Level: m.Level,
 		})
 	}
 	return sites, revision, nil

@@ -13,10 +13,10 @@ import (
 )
 
 // syncer is one synchronization. It makes ranges of keys in a working copy equal to the upstream's,
-// while the follower adds the upstream's new changes to that copy. Each range is therefore compared at
+// while the feedReader adds the upstream's new changes to that copy. Each range is therefore compared at
 // the revision that the copy has reached by then, and no revision has to be retained for long.
 type syncer struct {
-	*follower
+	*feedReader
 	work *edgedb.Sync
 	// head is the position of the working copy in the upstream's history.
 	head edgedb.Head
@@ -40,21 +40,21 @@ type syncer struct {
 
 // synchronize carries out a plan that has a target. Afterwards the replica is part of the upstream's
 // history.
-func (f *follower) synchronize(ctx context.Context, p *protocol.Plan) error {
+func (f *feedReader) synchronize(ctx context.Context, p *protocol.Plan) error {
 	replica := f.cfg.Replica
 	old, keys := replica.State(), f.offered
-	if f.from.interleaves() && old.Head.Revision > 0 {
+	if old.Head.Revision > 0 {
 		keys = keys.Intersect(old.Held) // added prefixes can wait until the edge follows again
 	}
 	facts := syncFacts{
 		revision: old.Head.Revision, target: *p.Target, planLost: p.Lost, lostAfter: p.LostAfter, historyFrom: p.HistoryFrom,
 		doubted: f.doubt.Load(), corrupt: replica.Corruptions() != nil, backfilling: replica.HistoryFrom() > 0,
-		servesAll: slices.Equal(old.Served(), keys), interleaves: f.from.interleaves(),
+		servesAll: slices.Equal(old.Served(), keys),
 	}
 	if facts.hasLostRevisions() {
-		f.rolledBack.Store(true)
+		f.hasLostWrites.Store(true)
 	}
-	f.status.setLevel(false)
+	f.status.setCaughtUp(false)
 
 	if facts.comparesFirst() {
 		if done, err := f.adoptIfEqual(ctx, &facts, old, keys); done {
@@ -67,7 +67,7 @@ func (f *follower) synchronize(ctx context.Context, p *protocol.Plan) error {
 	}
 
 	facts.knowsOutages = f.knowsOutages()
-	s := &syncer{follower: f, head: facts.target, syncDecision: facts.decide(), lost: facts.hasLostRevisions(), lostAfter: p.LostAfter}
+	s := &syncer{feedReader: f, head: facts.target, syncDecision: facts.decide(), lost: facts.hasLostRevisions(), lostAfter: p.LostAfter}
 	mayPatch := s.shared && !s.rewrites && replica.Corruptions() != nil
 	if mayPatch && replica.LacksRoomForSync() && f.patch(ctx, facts.target) {
 		return errRestart
@@ -104,7 +104,7 @@ func (f *follower) synchronize(ctx context.Context, p *protocol.Plan) error {
 
 // adoptIfEqual compares the replica with the upstream, and moves it to the target if they are equal. It records the
 // result of the comparison in facts. done is false if the edge must still download the data.
-func (f *follower) adoptIfEqual(ctx context.Context, facts *syncFacts, old *edgedb.State, keys command.Subset) (done bool, _ error) {
+func (f *feedReader) adoptIfEqual(ctx context.Context, facts *syncFacts, old *edgedb.State, keys command.Subset) (done bool, _ error) {
 	equal, seen, err := f.compare(ctx, f.from, facts.target, keys, facts.lacksHistory())
 	if err != nil {
 		return true, err
@@ -124,16 +124,16 @@ func (f *follower) adoptIfEqual(ctx context.Context, facts *syncFacts, old *edge
 }
 
 // knowsOutages reports whether the upstream recognizes a lost history even without lineages.
-func (f *follower) knowsOutages() bool {
-	return f.from.interleaves() && protocol.RecordsOutages(f.cfg.Replica.State().Cluster())
+func (f *feedReader) knowsOutages() bool {
+	return protocol.RecordsOutages(f.cfg.Replica.State().Cluster())
 }
 
 // extend fetches the prefixes that the upstream offers and the replica lacks. The edge keeps following
 // its other keys meanwhile.
-func (f *follower) extend(ctx context.Context) error {
+func (f *feedReader) extend(ctx context.Context) error {
 	state := f.cfg.Replica.State()
-	f.status.setLevel(false)
-	s := &syncer{follower: f, head: state.Head, syncDecision: syncDecision{newest: true, advancesReplica: true, shared: true}}
+	f.status.setCaughtUp(false)
+	s := &syncer{feedReader: f, head: state.Head, newest: true, advancesReplica: true, shared: true}
 	f.expendable = true // waiting for space at any step would stop the updates of the other keys
 	err := s.run(ctx, f.cfg.Replica.BeginExtension, f.offered, f.offered.Except(state.Held))
 	f.expendable = false
@@ -229,12 +229,12 @@ func (s *syncer) setAside(old edgedb.Head, keys command.Subset) error {
 }
 
 // commit completes a synchronization by calling save.
-func (f *follower) commit(ctx context.Context, old *edgedb.State, head edgedb.Head, save func() error) error {
+func (f *feedReader) commit(ctx context.Context, old *edgedb.State, head edgedb.Head, save func() error) error {
 	f.relay.lastChange.Store(head.Revision)
 	if err := f.persist(ctx, save); err != nil {
 		return err
 	}
-	f.rolledBack.Store(false)
+	f.hasLostWrites.Store(false)
 	f.roomForSync.Reset()
 	if held := f.cfg.Replica.State().Held; !slices.Equal(held, old.Held) {
 		f.roomForPrefixes.Reset()

@@ -18,9 +18,8 @@ type syncFacts struct {
 	corrupt     bool
 	backfilling bool // the replica lacks some history
 	servesAll   bool // the replica serves exactly the keys to synchronize
-	interleaves bool // the upstream does not run an old release
 
-	// The rest is known only after the comparison. knowsOutages is as in follower.knowsOutages.
+	// The rest is known only after the comparison. knowsOutages is as in feedReader.knowsOutages.
 	knowsOutages bool
 	// differs is set once a comparison has found a difference, and compacted if the upstream has compacted its history meanwhile.
 	differs, compacted bool
@@ -56,8 +55,7 @@ func (f syncFacts) isAtTarget() bool { return f.revision == f.target.Revision }
 
 // comparesFirst reports whether a comparison may show that the replica needs no download.
 func (f syncFacts) comparesFirst() bool {
-	canCompare := f.interleaves || !f.lacksHistory()
-	return f.isSound() && f.revision > 0 && f.servesAll && canCompare
+	return f.isSound() && f.revision > 0 && f.servesAll
 }
 
 // rewritesHistory reports whether clients must not continue from what they have seen.
@@ -83,11 +81,9 @@ func (f syncFacts) decide() syncDecision {
 
 	// A repair compares history too, because most of the history that the edge has is right.
 	repairs := f.revision > 0 && (f.planLost || f.isAtTarget()) && !f.lacksHistory()
-	if f.interleaves {
-		d.newest = !repairs
-		if repairs {
-			d.base = f.target.Revision
-		}
+	d.newest = !repairs
+	if repairs {
+		d.base = f.target.Revision
 	}
 
 	d.advancesReplica = !f.planLost && f.isAtTarget() && f.target.Lineage != command.Lineage{}

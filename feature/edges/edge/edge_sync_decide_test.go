@@ -19,14 +19,12 @@ func TestSyncFacts_Decide(t *testing.T) {
 		want     syncDecision
 	}{
 		"a new edge":                     {func(f *facts) { f.revision = 0 }, false, download},
-		"a new edge of an old upstream":  {func(f *facts) { f.revision, f.interleaves = 0, false }, false, syncDecision{}},
 		"other prefixes":                 {func(f *facts) { f.servesAll = false }, false, download},
 		"its revision is compacted":      {func(f *facts) { f.differs, f.target.Oldest = true, 12 }, true, download},
 		"its revision is unverified":     {func(f *facts) { f.differs, f.target.Oldest = true, 11 }, true, rewrite},
 		"outages verify it":              {func(f *facts) { f.differs, f.historyFrom = true, 15 }, true, download},
 		"no outages are recorded":        {func(f *facts) { f.differs, f.historyFrom, f.knowsOutages = true, 15, false }, true, rewrite},
 		"a restore has followed it":      {func(f *facts) { f.differs, f.historyFrom, f.target.Restored = true, 15, 11 }, true, rewrite},
-		"an old upstream lacks history":  {func(f *facts) { f.interleaves, f.historyFrom = false, 15 }, false, syncDecision{}},
 		"lost revisions":                 {func(f *facts) { f.planLost = true }, false, syncDecision{base: 20, rewrites: true}},
 		"lost and compacted revisions":   {func(f *facts) { f.lostAfter = 5 }, false, rewrite},
 		"lost revisions at the target":   {func(f *facts) { atTarget(f); f.planLost = true }, false, syncDecision{base: 10, rewrites: true}},
@@ -38,7 +36,7 @@ func TestSyncFacts_Decide(t *testing.T) {
 		"neither a lineage nor outages":  {func(f *facts) { f.target.Revision, f.corrupt, f.knowsOutages = 10, true, false }, false, syncDecision{base: 10}},
 		"corruption and missing history": {func(f *facts) { atTarget(f); f.corrupt, f.backfilling = true, true }, false, syncDecision{newest: true, advancesReplica: true, shared: true}},
 	} {
-		f := facts{revision: 10, target: edgedb.Head{Revision: 20}, servesAll: true, interleaves: true, knowsOutages: true}
+		f := facts{revision: 10, target: edgedb.Head{Revision: 20}, servesAll: true, knowsOutages: true}
 		c.change(&f)
 		if compares, got := f.comparesFirst(), f.decide(); compares != c.compares || got != c.want {
 			t.Errorf("%s: compares %t, and decides %+v; want %t and %+v", name, compares, got, c.compares, c.want)

@@ -97,7 +97,7 @@ func (s *syncer) reconcile(ctx context.Context, sel command.Versions) error {
 // fewer, and hashes the working copy's versions in each.
 func (s *syncer) split(ctx context.Context, sel command.Versions, g grain) (ranges []hashedRange, err error) {
 	var (
-		h, open    = protocol.NewHasher(s.from.interleaves()), sel
+		h, open    = protocol.NewHasher(), sel
 		key        string
 		keys, size int
 		alone      bool // key is a range by itself
@@ -134,7 +134,7 @@ func (s *syncer) split(ctx context.Context, sel command.Versions, g grain) (rang
 // differing returns the ranges for which the upstream has another hash. It does not ask about an
 // empty range, because fetching that transfers only what the working copy lacks.
 func (s *syncer) differing(ctx context.Context, ranges []hashedRange) ([]hashedRange, error) {
-	empty := protocol.NewHasher(true).Take()
+	empty := protocol.NewHasher().Take()
 	var asked []command.Versions
 	for _, r := range ranges {
 		if r.hash != empty {
@@ -175,7 +175,7 @@ func (s *syncer) refine(ctx context.Context, ranges []hashedRange, selected sele
 		}
 		// New changes may have added many keys to the range. The rest is then fetched without a comparison.
 		if last := some[len(some)-1]; last.To != r.To {
-			r.From, r.hash = last.To, protocol.NewHasher(true).Take()
+			r.From, r.hash = last.To, protocol.NewHasher().Take()
 			some = append(some, r)
 		}
 		parts = append(parts, some...)
@@ -230,9 +230,7 @@ func (s *syncer) addPage(ctx context.Context, ranges []command.Versions) ([]comm
 func (s *syncer) noteResponse(seen protocol.Compaction, size int) {
 	seen.ApplyTo(&s.head)
 	s.bytes += uint64(size)
-	if s.from.interleaves() {
-		s.latest = max(s.latest, seen.Oldest)
-	}
+	s.latest = max(s.latest, seen.Oldest)
 }
 
 // versionsPage is the response to protocol.MethodVersions.
@@ -246,23 +244,20 @@ type versionsPage struct {
 
 // pageBytes returns the size of the next update or page of any other kind. It may exceed
 // protocol.MaxServingPage only if the edge serves nothing yet, or cannot follow meanwhile anyway.
-func (f *follower) pageBytes() int {
-	if f.from.interleaves() && f.cfg.Replica.State().Head.Revision > 0 {
+func (f *feedReader) pageBytes() int {
+	if f.cfg.Replica.State().Head.Revision > 0 {
 		f.page.shrinkTo(protocol.MaxServingPage)
 	}
 	return f.page.get()
 }
 
 // nextPage fetches the first versions in some ranges. older is as in protocol.RangeRequest.
-func (f *follower) nextPage(ctx context.Context, ranges []command.Versions, older bool) (p versionsPage, err error) {
+func (f *feedReader) nextPage(ctx context.Context, ranges []command.Versions, older bool) (p versionsPage, err error) {
 	n := 1
 	for n < min(len(ranges), protocol.MaxRanges) && ranges[n].Revision == ranges[0].Revision && ranges[n].From > ranges[n-1].From {
 		n++
 	}
-	req := protocol.RangeRequest{MaxBytes: f.pageBytes(), Ranges: ranges[:n], Older: older}
-	if f.from.interleaves() {
-		req.Resume = f.unfinished.pageAt
-	}
+	req := protocol.RangeRequest{MaxBytes: f.pageBytes(), Ranges: ranges[:n], Older: older, Resume: f.unfinished.pageAt}
 	b, took, err := f.callWhileFollowing(ctx, protocol.MethodVersions, req.Encode())
 	if err != nil {
 		return p, err
@@ -270,10 +265,8 @@ func (f *follower) nextPage(ctx context.Context, ranges []command.Versions, olde
 	fields := &bytesutil.Fields{Left: b}
 	p.seen = protocol.DecodeCompaction(fields)
 	complete := fields.Uvarint()
-	if f.from.interleaves() {
-		if fields.Left, took, err = f.receiveParts(ctx, fields.Left, took); err != nil {
-			return p, err
-		}
+	if fields.Left, took, err = f.receiveParts(ctx, fields.Left, took); err != nil {
+		return p, err
 	}
 	p.size = len(fields.Left)
 	p.changes = protocol.DecodeChanges(fields)
@@ -293,7 +286,7 @@ func (f *follower) nextPage(ctx context.Context, ranges []command.Versions, olde
 // callWhileFollowing makes a call about ranges, and returns the response and the time that it took.
 // Meanwhile it applies the upstream's updates, and does not return while more of them are waiting, unless
 // a repair postpones those.
-func (f *follower) callWhileFollowing(ctx context.Context, method uint8, req []byte) (response []byte, took time.Duration, err error) {
+func (f *feedReader) callWhileFollowing(ctx context.Context, method uint8, req []byte) (response []byte, took time.Duration, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	began, done := time.Now(), make(chan struct{})
 	go func() {
@@ -310,10 +303,10 @@ func (f *follower) callWhileFollowing(ctx context.Context, method uint8, req []b
 	return response, took, err
 }
 
-// followUntil keeps up with the upstream until done is closed. If the upstream cannot send updates
-// during a synchronization, it only keeps the upstream informed.
-func (f *follower) followUntil(ctx context.Context, done <-chan struct{}) (err error) {
-	if !f.from.interleaves() || f.patching {
+// followUntil keeps up with the upstream until done is closed. While the edge patches its
+// replica, it only keeps the upstream informed.
+func (f *feedReader) followUntil(ctx context.Context, done <-chan struct{}) (err error) {
+	if f.patching {
 		<-done
 		return f.sendReport(ctx)
 	}

@@ -27,7 +27,7 @@ func (e *Edge) compare(ctx context.Context, u *uplink, at edgedb.Head, prefixes 
 		return false, seen, err
 	}
 	for i, sel := range ranges {
-		mine, err := protocol.HashRange(ctx, protocol.NewHasher(u.interleaves()), e.scanReplica, sel)
+		mine, err := protocol.HashRange(ctx, protocol.NewHasher(), e.scanReplica, sel)
 		if errors.Is(err, command.ErrCorrupt) || (err == nil && mine != theirs[i]) {
 			return false, seen, nil
 		} else if err != nil {
@@ -58,7 +58,7 @@ func (e *Edge) verifyPeriodically(ctx context.Context, u *uplink) {
 	}
 	for retry.Sleep(ctx, max(time.Until(e.status.lastCompared().Add(period/2+jitter(period)/2)), min(period, protocol.RemoteWait))) {
 		state, unfilled := e.cfg.Replica.State(), e.cfg.Replica.HistoryFrom() > 0
-		if !u.placed.Load() || (unfilled && !u.interleaves()) {
+		if !u.placed.Load() {
 			continue
 		}
 		at := state.Head

@@ -16,7 +16,7 @@ import (
 
 // reportLocks tells the leader of the locks in the replica, which is at head, if p says that they may be lost.
 // It returns an error if the report must be repeated.
-func (f *follower) reportLocks(ctx context.Context, p protocol.Plan, head edgedb.Head) error {
+func (f *feedReader) reportLocks(ctx context.Context, p protocol.Plan, head edgedb.Head) error {
 	common, head := p.LostAfter, head.WithCatalogOf(edgedb.Head{})
 	if (!p.Lost && common == 0) || head == f.witnessed {
 		return nil
@@ -47,7 +47,7 @@ func (f *follower) reportLocks(ctx context.Context, p protocol.Plan, head edgedb
 
 // reportMissedLocks tells the leader if the cluster has lost revisions of which the edge has the catalog but
 // not the keys, as with a full disk. The edge's clients may have acquired locks in them, unless it is paused.
-func (f *follower) reportMissedLocks(ctx context.Context, p protocol.Plan, head edgedb.Head, next *edgedb.Catalog) error {
+func (f *feedReader) reportMissedLocks(ctx context.Context, p protocol.Plan, head edgedb.Head, next *edgedb.Catalog) error {
 	if f.paused || head.CatalogRevision <= head.Revision || !protocol.Skips(next, head.CatalogRevision) {
 		return nil
 	}
@@ -57,7 +57,7 @@ func (f *follower) reportMissedLocks(ctx context.Context, p protocol.Plan, head 
 
 // reportLostReplica tells the leader if the cluster has lost revisions that the edge had before it lost its
 // whole replica. It returns an error if the report must be repeated.
-func (f *follower) reportLostReplica(ctx context.Context, next *edgedb.Catalog) error {
+func (f *feedReader) reportLostReplica(ctx context.Context, next *edgedb.Catalog) error {
 	head := f.cfg.Replica.HeadAtOpen()
 	w := command.Witness{Epoch: head.Epoch, Revision: head.Revision, Lineage: recovery.Hex(head.Lineage), Wall: head.Wall, Unreadable: true}
 	if head == f.witnessed || protocol.HistoryIn(next).Compare(recovery.LastWriteOf(w)).Relation != recovery.Lost {
@@ -74,7 +74,7 @@ func (f *follower) reportLostReplica(ctx context.Context, next *edgedb.Catalog) 
 }
 
 // sendWitness sends w to the leader, also while the edge is paused and forwards no requests.
-func (f *follower) sendWitness(ctx context.Context, w command.Witness) error {
+func (f *feedReader) sendWitness(ctx context.Context, w command.Witness) error {
 	q := protocol.Query{Kind: protocol.QueryWitness, Arg: string(bytesutil.MustJSON(w))}
 	_, err := f.ask(ctx, q)
 	if errors.Is(err, command.ErrPaused) {
@@ -87,7 +87,7 @@ func (f *follower) sendWitness(ctx context.Context, w command.Witness) error {
 
 // checkLocksReported returns the error of a report that must be repeated, and logs any other. Only p.Lost
 // shows that the leader is reachable, and an edge that is cut off must still follow its sibling.
-func (f *follower) checkLocksReported(p protocol.Plan, err error) error {
+func (f *feedReader) checkLocksReported(p protocol.Plan, err error) error {
 	if command.IsUnheard(err) && p.Lost {
 		return err
 	} else if err != nil {
@@ -98,7 +98,7 @@ func (f *follower) checkLocksReported(p protocol.Plan, err error) error {
 
 // reportRecords tells the leader of the security records that differ between two catalogs, if the cluster has
 // lost the old one, which belongs to head. It returns an error if the report must be repeated.
-func (f *follower) reportRecords(ctx context.Context, p protocol.Plan, head edgedb.Head, old, next *edgedb.Catalog) error {
+func (f *feedReader) reportRecords(ctx context.Context, p protocol.Plan, head edgedb.Head, old, next *edgedb.Catalog) error {
 	w := command.Witness{Epoch: head.Epoch, Revision: max(head.Revision, head.CatalogRevision)}
 	if !p.Loses(w.Revision, next) || hasRecoveredCatalog(p, head, next) {
 		return nil

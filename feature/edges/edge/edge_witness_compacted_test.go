@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
-func TestRollback_PausesLostLocksAfterCompaction(t *testing.T) {
+func TestDiskRevert_PausesLostLocksAfterCompaction(t *testing.T) {
 	for _, witness := range []string{"edge", "learner"} {
 		t.Run(witness, func(t *testing.T) {
 			agenttest.Simulate(t, func(w *agenttest.World) {
@@ -52,6 +52,12 @@ func TestRollback_PausesLostLocksAfterCompaction(t *testing.T) {
 					return errors.Is(err, command.ErrCompacted)
 				})
 				w.Heal()
+				w.Within(time.Minute, "all locks are paused", func() bool {
+					s, _, _ := n1.KV().ReplicaStatus(w.Ctx)
+					return s.LocksPaused > 0
+				})
+				_, err = n1.KV().SetLockPause(w.Ctx, time.Hour) // the status names single locks only if the pause of all has an end
+				w.Must(err)
 				w.Within(time.Minute, "the lock is withheld", func() bool {
 					s, _, _ := n1.KV().ReplicaStatus(w.Ctx)
 					return strings.Contains(s.WithheldKeys, `"lock"`)

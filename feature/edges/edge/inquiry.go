@@ -14,8 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/transport"
 )
 
-// answerInquiries answers the inquiries that arrive from u, until ctx is done or the link fails. It
-// returns at once if u runs an older version.
+// answerInquiries answers the inquiries that arrive from u, until ctx is done or the link fails.
 func (e *Edge) answerInquiries(ctx context.Context, u *uplink) {
 	var answering sync.WaitGroup
 	defer answering.Wait()

@@ -112,7 +112,7 @@ func (r *unfinished) join(u *protocol.Update) error {
 
 // receiveParts returns the encoded changes of a page, given its first part and the time that it took. It
 // adapts the page size to the time that each part takes, except the last, whose time it returns.
-func (f *follower) receiveParts(ctx context.Context, b []byte, took time.Duration) (page []byte, _ time.Duration, err error) {
+func (f *feedReader) receiveParts(ctx context.Context, b []byte, took time.Duration) (page []byte, _ time.Duration, err error) {
 	kept := &f.unfinished
 	for err == nil {
 		part := &bytesutil.Fields{Left: b}

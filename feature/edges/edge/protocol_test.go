@@ -132,7 +132,7 @@ func withLoneEdge(t *testing.T, test func(t *testing.T, e *Edge, peer *simnet.Pr
 var peerHello = command.Hello{ID: "peer-1", Name: "peer", Site: "shop"}
 
 func FuzzServer(f *testing.F) {
-	greeting := bytesutil.MustJSON(command.EdgeRecord{ID: peerHello.ID, Name: peerHello.Name, Site: peerHello.Site})
+	greeting := bytesutil.MustJSON(protocol.Greeting{Protocol: command.Protocol, ID: peerHello.ID, Name: peerHello.Name, Site: peerHello.Site})
 	position := bytesutil.MustJSON(protocol.FollowStart{Head: exampleHead, Held: command.Subset{"in/"}})
 	valid := map[uint8][]byte{
 		protocol.MethodGreet: greeting, protocol.MethodBegin: position, protocol.MethodFetch: (&protocol.FetchRequest{Wait: time.Second, MaxBytes: protocol.MinPage, Report: []byte(`{"Fed":[{"Name":"x"}]}`)}).Encode(),
@@ -197,7 +197,7 @@ func TestEdge_LeavesAnUpstreamThatSendsInvalidMessages(t *testing.T) {
 	later.Revision++
 	for name, invalid := range map[string]map[uint8][]byte{
 		"a welcome that is not JSON": {protocol.MethodGreet: []byte("x")},
-		"a welcome without a path":   {protocol.MethodGreet: bytesutil.MustJSON(protocol.Welcome{Route: protocol.Route{Home: true}, Head: exampleHead})},
+		"a welcome without a path":   {protocol.MethodGreet: bytesutil.MustJSON(protocol.Welcome{Protocol: command.Protocol, Route: protocol.Route{Home: true}, Head: exampleHead})},
 		"a plan without a head":      {protocol.MethodBegin: bytesutil.MustJSON(protocol.Plan{Catalog: fetched(protocol.Update{})}), protocol.MethodFetch: fetched(protocol.Update{Restart: true})},
 		"a truncated update":         {protocol.MethodFetch: exampleUpdate.Encode()[:20]},
 		"an earlier head":            {protocol.MethodFetch: fetched(protocol.Update{Head: &edgedb.Head{Revision: 1}})},
@@ -208,7 +208,7 @@ func TestEdge_LeavesAnUpstreamThatSendsInvalidMessages(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			responses := map[uint8][]byte{
-				protocol.MethodGreet: bytesutil.MustJSON(protocol.Welcome{Route: protocol.Route{Path: []string{"peer", "n1"}, Home: true}, Head: exampleHead}),
+				protocol.MethodGreet: bytesutil.MustJSON(protocol.Welcome{Protocol: command.Protocol, Route: protocol.Route{Path: []string{"peer", "n1"}, Home: true}, Head: exampleHead}),
 				protocol.MethodBegin: bytesutil.MustJSON(protocol.Plan{Catalog: fetched(protocol.Update{Head: &exampleHead})}),
 			}
 			maps.Copy(responses, invalid)

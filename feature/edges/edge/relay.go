@@ -4,7 +4,6 @@ import (
 	"context"
 	"iter"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -21,27 +20,6 @@ type relay struct {
 	// lastChange is the revision of the last update that had changes. It is set before the update is
 	// applied.
 	lastChange atomic.Uint64
-	// older holds the IDs of the siblings that were below command.LevelFleets at their last contact.
-	older sync.Map
-}
-
-// NoteLevel records the protocol version of a sibling.
-func (r *relay) NoteLevel(id string, level uint32) {
-	if level < command.LevelFleets {
-		r.older.Store(id, true)
-	} else {
-		r.older.Delete(id)
-	}
-}
-
-// hasOlderSibling reports whether a registered edge of the site is known to be below command.LevelFleets.
-func (r *relay) hasOlderSibling() bool {
-	for id := range r.older.Range {
-		if slices.ContainsFunc(protocol.EdgesIn(r.edge.cfg.Replica.State().Catalog), func(e command.EdgeRecord) bool { return e.ID == id }) {
-			return true
-		}
-	}
-	return false
 }
 
 func (r *relay) Open(string) (*upstream.Offer, error) {
@@ -75,7 +53,7 @@ func (r *relay) Open(string) (*upstream.Offer, error) {
 	return o, nil
 }
 
-func (r *relay) Applied(_ string, p upstream.Progress) (revision uint64, level bool) {
+func (r *relay) Applied(_ string, p upstream.Progress) (revision uint64, caughtUp bool) {
 	state := r.edge.cfg.Replica.State()
 	switch {
 	case p.Generation != 0 && p.Generation != state.Generation+1:
@@ -103,7 +81,7 @@ func (r *relay) Admit(ctx context.Context, cluster string, record command.EdgeRe
 	if rival := known.ID != "" && known.ID != record.ID; !rival && slices.Contains(u.currentRoute().Path, record.Name) {
 		return nil // it feeds this edge, and so registers itself
 	}
-	greeting := protocol.Greeting{EdgeRecord: record, Datacenter: r.Datacenter(), Level: command.Level}
+	greeting := protocol.Greeting{EdgeRecord: record, Datacenter: r.Datacenter(), Protocol: command.Protocol}
 	_, err := u.link.Call(ctx, protocol.MethodGreet, bytesutil.MustJSON(greeting), 0)
 	if isRefusal(err) {
 		return err

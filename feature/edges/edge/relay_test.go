@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/transport"
 )
 
-func TestRelay_AsksForNoShortcutsUntilItsSiblingIsUpgraded(t *testing.T) {
+func TestRelay_RejectsASiblingThatMayIgnoreACLs(t *testing.T) {
 	withLoneEdge(t, func(t *testing.T, e *Edge, peer *simnet.Process) {
 		check := func(err error) {
 			if err != nil {
@@ -26,11 +26,10 @@ func TestRelay_AsksForNoShortcutsUntilItsSiblingIsUpgraded(t *testing.T) {
 		link, err := transport.DialEdge(t.Context(), conn, peerHello)
 		check(err)
 		defer link.Close()
-		for _, level := range []uint32{command.LevelFleets - 1, command.LevelFleets} {
-			_, err := link.Call(t.Context(), protocol.MethodGreet, bytesutil.MustJSON(protocol.Greeting{EdgeRecord: record, Level: level}), 0)
-			check(err)
-			if r := (&follower{Edge: e}).report(); r.InOrder != (level < command.LevelFleets) {
-				t.Errorf("with a sibling at level %d, the report is %+v", level, r)
+		for _, version := range []uint32{command.ProtocolFleets - 1, command.ProtocolFleets} {
+			_, err := link.Call(t.Context(), protocol.MethodGreet, bytesutil.MustJSON(protocol.Greeting{EdgeRecord: record, Protocol: version}), 0)
+			if (err != nil) != (version < command.ProtocolFleets) {
+				t.Errorf("a sibling at protocol version %d: %v", version, err)
 			}
 		}
 	})

@@ -1,6 +1,7 @@
 package edge_test
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -227,13 +228,13 @@ func TestReports_NeverClaimAChangeThatAnEdgeLacks(t *testing.T) {
 				n1.Put("out/key", key)
 				checkReports(w, n1, written)
 			})
-			if _, meta, err := n1.KV().Put(w.Ctx, "in/awaited", []byte{byte(i)}, client.Await("shop", time.Second)); i == 2 && (err != nil || !meta.AwaitTimeout) {
+			if _, meta, err := n1.KV().Put(w.Ctx, "in/awaited", []byte{byte(i)}, client.Await("shop", time.Second)); i == 2 && (!errors.Is(err, client.ErrAwaitTimeout) || !meta.AwaitTimeout) {
 				w.Errorf("a write that waits for a site that is cut off: %+v, %v", meta, err)
 			}
 			w.Blocked = slices.Clone(links)
 			w.Net.Block(links)
 			last := n1.Put("out/key", "last")
-			w.Within(agenttest.SettleTime, "all edges are reported as level", func() bool {
+			w.Within(agenttest.SettleTime, "all edges are reported as caught up", func() bool {
 				checkReports(w, n1, written)
 				behind, _, err := n1.KV().Edges(w.Ctx, client.EdgeFilter{Behind: last})
 				return err == nil && len(behind.Edges) == 0

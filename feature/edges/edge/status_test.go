@@ -106,9 +106,14 @@ func TestRelay_FeedsOnlyTheRegisteredHostOfAName(t *testing.T) {
 		w.Heal()
 		agenttest.Throughout(time.Minute, time.Minute, func() {})
 		n1.Put("k", "v")
+		registered, other := first, second
+		if n1.Reports()[first.Name].HTTP == second.Config.HTTP { // The first to reach the leader gets the name.
+			registered, other = second, first
+		}
+		w.AwaitValue(agenttest.SettleTime, "k", "v", registered, relay)
 		agenttest.Throughout(10*time.Second, time.Second, func() {
-			if first.Get("k") == "v" && second.Get("k") == "v" {
-				w.Fatal("both hosts are fed")
+			if other.Get("k") == "v" {
+				w.Fatal("the host that is not registered is fed")
 			}
 		})
 	})

@@ -30,7 +30,7 @@ func TestEdges_ListOutdatedOnesBehindARelayAndWhileUnreachable(t *testing.T) {
 			w.Within(time.Minute, "home knows the builds", func() bool {
 				e := n1.Reports()[fed.Name]
 				_, listed := n1.Request(http.MethodGet, "/v1/edges?match=outdated", "", "", "")
-				return e.Version == version && e.Level == command.Level && e.Outdated == outdated &&
+				return e.Version == version && e.Level == command.Protocol && e.Outdated == outdated &&
 					strings.Contains(listed, fed.Name) == outdated && !n1.Reports()[relay.Name].Outdated
 			})
 		}

@@ -25,8 +25,8 @@ func TestBlockingQuery_OfNothingSleepsUnlessThatMayHaveChanged(t *testing.T) {
 			for _, h := range []*agenttest.Host{n1, shop} {
 				for _, kind := range []string{"raw", "recurse", "keys", "count"} {
 					began := time.Now()
-					status, _ := h.Request("GET", fmt.Sprintf("/v1/kv/%s?%s&index=%d&wait=5s", key, kind, index), "", "", "")
-					if took := time.Since(began); (took >= 5*time.Second) != sleeps || (status != 404 && status != 200) {
+					status, _ := h.Request("GET", fmt.Sprintf("/v1/kv/%s?%s&index=%d&wait=50ms", key, kind, index), "", "", "")
+					if took := time.Since(began); (took >= 50*time.Millisecond) != sleeps || (status != 404 && status != 200) {
 						w.Errorf("%s, with %s at %s: status %d after %v", what, kind, h, status, took)
 					}
 				}
@@ -41,6 +41,8 @@ func TestBlockingQuery_OfNothingSleepsUnlessThatMayHaveChanged(t *testing.T) {
 		expect(true, "deleted before", "gone", deleted)
 		expect(false, "deleted since", "gone", created)
 		expect(false, "created and deleted since", "gone", first)
+		time.Sleep(7 * time.Second) // in virtual time
+		expect(false, "never there, and the client has not advanced its index", "none", first)
 
 		for i := range 100 {
 			n1.Put("other", fmt.Sprint(i))

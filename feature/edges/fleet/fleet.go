@@ -22,7 +22,7 @@ type Feed interface {
 }
 
 // New returns a Registry that serves no calls of other nodes.
-func New(host *node.FleetHost) *Registry { return &Registry{Survey: Survey{host: host}} }
+func New(host *node.FleetHost) *Registry { return &Registry{host: host} }
 
 // Add adds a Registry to a node.
 func Add(n *node.Node) *Registry {

@@ -32,7 +32,7 @@ type SetAsideFiles func(command.SetAsideRequest) (command.SetAsideFiles, error)
 
 // InspectEdge passes an inquiry to the edge that it names, and returns the response. The
 // inquiry travels on the link that the edge has opened. It works without a leader. Its errors are
-// command.ErrUnknownEdge, command.ErrEdgeUnreachable, command.ErrEdgeTooOld and command.ErrCommandLevel.
+// command.ErrUnknownEdge and command.ErrEdgeUnreachable.
 func (er *Registry) InspectEdge(ctx context.Context, inquiry edgeinfo.EdgeInquiry) (result edgeinfo.EdgeInspection, _ error) {
 	name := inquiry.Name
 	stored, err := er.stored(name)
@@ -41,15 +41,12 @@ func (er *Registry) InspectEdge(ctx context.Context, inquiry edgeinfo.EdgeInquir
 	}
 	members := er.host.State.Members()
 	if stored.ID == "" {
-		i := slices.IndexFunc(members, func(m command.Member) bool { return m.Name == name && m.Level >= command.LevelLockRules })
+		i := slices.IndexFunc(members, func(m command.Member) bool { return m.Name == name })
 		if i < 0 || inquiry.SetAside == nil || inquiry.SetAside.Delete {
 			return result, command.ErrUnknownEdge.With("%.80q", name)
 		}
 		inquiry.ID = members[i].ID
 		return er.send(ctx, memberInquiry{inquiry, inquiry.ID})
-	}
-	if i := slices.IndexFunc(members, func(m command.Member) bool { return m.Level < command.LevelFleets }); i >= 0 {
-		return result, command.ErrCommandLevel.With("%s runs version %s, which cannot pass requests on to edges", members[i].Name, members[i].Version)
 	}
 	reports, err := er.collect(ctx, stored.Site)
 	if err != nil {

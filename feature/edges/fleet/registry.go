@@ -37,7 +37,8 @@ type Registry struct {
 //   - command.ErrCommandLevel: a member does not support edges.
 //   - command.ErrRemoved: the edge was removed.
 //   - command.ErrNameInUse: a member, an edge of another site or a connected edge has the name.
-//   - command.ErrForbidden: a policy restricts this node's site, so it may not feed edges.
+//   - command.ErrForbidden: a policy restricts this node's site, so it may not feed edges, or no policy
+//     is meant for the edge's new site.
 func (er *Registry) RegisterEdge(ctx context.Context, r command.EdgeRecord) error {
 	if err := validateEdge(r); err != nil {
 		return err
@@ -109,6 +110,10 @@ func (er *Registry) register(ctx context.Context, feeder command.Hello, r comman
 		return err
 	}
 
+	if err := er.admitSite(rules, r); err != nil {
+		return err
+	}
+
 	r.Barred, r.Replaced = old.Barred, replacedBy(old, r.ID)
 	limits, err := er.limitNewSite(rules, r.Site)
 	if err != nil {
@@ -126,6 +131,24 @@ func (er *Registry) register(ctx context.Context, feeder command.Hello, r comman
 	}
 	er.host.Log.Info("registered an edge", "name", r.Name, "site", r.Site, "id", r.ID)
 	return nil
+}
+
+// admitSite rejects the first edge of a site that the policies overlook, because its --site may be mistyped. A remote site
+// with members already holds all keys. The home site is no exception, because it is the default of a forgotten setting.
+func (er *Registry) admitSite(rules *node.SiteRules, r command.EdgeRecord) error {
+	hasMembers := slices.ContainsFunc(er.host.State.Members(), func(m command.Member) bool { return m.Site == r.Site })
+	if (hasMembers && r.Site != rules.Home) || !rules.Policies.Overlooks(r.Site, rules.Labels[r.Site]) {
+		return nil
+	}
+	if edges, err := er.Registered(r.Site); err != nil || len(edges) > 0 {
+		return err
+	}
+	flags := "--prefix PREFIX, or --unrestricted for all keys"
+	if r.Site == rules.Home {
+		flags = "--unrestricted"
+	}
+	return command.ErrForbidden.With("no site policy says which keys the edges of %s hold, so %s would get all keys; correct its --site and empty its data directory, or run holdfast sites set %[1]s %[3]s",
+		r.Site, r.Name, flags)
 }
 
 // limitNewSite returns the change that withholds the keys of a lost narrowing from a site that has no edge yet.
@@ -158,10 +181,7 @@ func (er *Registry) admit(ctx context.Context, r command.EdgeRecord, old node.St
 		return command.ErrRemoved.With("%s", r.Name)
 	}
 	for _, m := range er.host.State.Members() {
-		switch {
-		case m.Level < command.LevelEdges:
-			return node.ErrIgnoresEdges(m)
-		case m.Name == r.Name:
+		if m.Name == r.Name {
 			return command.ErrNameInUse.With("%s is a member at site %s", m.Name, m.Site)
 		}
 	}

@@ -84,12 +84,12 @@ func (es *Survey) awaitsReadmission(id string) bool {
 func (es *Survey) edgeOf(r command.EdgeRecord, report command.EdgeReport) command.Edge {
 	report.Health = condition.Accept(report.Health, condition.Node(r.Name, r.Site), false, time.Now())
 	build := nodestatus.ParseBuild(r.Version)
-	if build.Level == 0 && report.Level < command.LevelPurposes { // a higher one is from before a downgrade
-		build.Level = report.Level
+	if build.Protocol == 0 && report.Level < command.ProtocolPurposes { // a higher one is from before a downgrade
+		build.Protocol = report.Level
 	}
-	report.Level = build.Level
+	report.Level = build.Protocol
 	outdated := slices.ContainsFunc(es.host.State.Members(), func(m command.Member) bool {
-		return build.Compare(nodestatus.Build{Version: m.Version, Level: m.Level}) < 0
+		return build.Compare(nodestatus.Build{Version: m.Version, Protocol: m.Level}) < 0
 	})
 	return command.Edge{Name: r.Name, Site: r.Site, Address: r.Address, HTTP: r.HTTP, Version: build.Version, Outdated: outdated, EdgeReport: report}
 }
@@ -124,7 +124,7 @@ func (es *Survey) collect(ctx context.Context, sites string) (Reports, error) {
 	}
 	return es.viaLeader.Do(ctx, sites, func() (Reports, error) {
 		leader, known := es.host.Cluster.Member(es.host.Cluster.LeaderID())
-		if !known || leader.ID == es.host.ID || leader.Level < command.LevelEdges || es.host.Pauser.Paused() {
+		if !known || leader.ID == es.host.ID || es.host.Pauser.Paused() {
 			return es.gather(es.host.Ctx, sites)
 		}
 		// The leader may have to finish another survey before it starts this one.
@@ -151,7 +151,7 @@ func (es *Survey) gather(ctx context.Context, sites string) (Reports, error) {
 		responses := node.FanOut(feeders, func(m command.Member) Reports {
 			if !es.host.Pauser.Paused() && !es.host.Transport.Link(m.ID).Paused {
 				method := peerproto.MethodEdgeReports
-				if m.Site != es.host.Cfg.Self.Site && m.Level >= command.LevelFleets {
+				if m.Site != es.host.Cfg.Self.Site {
 					method = peerproto.MethodDeflatedReports
 				}
 				if reports, ok := es.ask(m.ID, method, sites, node.SurveyTimeout); ok {
@@ -179,7 +179,7 @@ func (es *Survey) otherFeeders() ([]command.Member, error) {
 		return nil, err
 	}
 	feeders := slices.DeleteFunc(slices.Clone(es.host.State.Members()), func(m command.Member) bool {
-		return m.ID == es.host.ID || m.Level < command.LevelEdges || rules.Restriction(m.Site) != nil || es.host.HasNoEdges(m)
+		return m.ID == es.host.ID || rules.Restriction(m.Site) != nil || es.host.HasNoEdges(m)
 	})
 	es.silent.Range(func(id, _ any) bool {
 		if !slices.ContainsFunc(feeders, func(m command.Member) bool { return m.ID == id }) {

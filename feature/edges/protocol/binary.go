@@ -69,8 +69,7 @@ type Update struct {
 	Changes   []command.Change
 }
 
-// The flags in the uvarint with which an encoded update begins. Edges below command.LevelFleets read it
-// as a byte, and get none of the flags from updateGap on.
+// The flags in the uvarint with which an encoded update begins.
 const (
 	updateRestart = 1 << iota
 	updateMore
@@ -180,8 +179,7 @@ type RangeRequest struct {
 	Resume   ResumePoint
 }
 
-// The flags that follow the ranges of an encoded RangeRequest. Nodes below command.LevelFleets neither
-// send nor read them.
+// The flags that follow the ranges of an encoded RangeRequest.
 const (
 	rangesNewest = 1 << iota
 	rangesOlder

@@ -118,7 +118,7 @@ func (p *Probe) append(b []byte) []byte {
 }
 
 func decodeProbe(f *bytesutil.Fields) Probe {
-	p := Probe{NameRange: edgedb.NameRange{From: decodeString(f), To: decodeString(f)}, Lists: f.Byte() != 0}
+	p := Probe{From: decodeString(f), To: decodeString(f), Lists: f.Byte() != 0}
 	if p.Lists {
 		p.Entries = decodeList(f, func(f *bytesutil.Fields) Fingerprint { return Fingerprint{decodeDigest(f), decodeDigest(f)} })
 	} else {

@@ -11,7 +11,7 @@ import (
 
 // RecordsOutages reports whether all members keep the list of outages.
 func RecordsOutages(c edgedb.ClusterInfo) bool {
-	return len(c.Members) > 0 && !slices.ContainsFunc(c.Members, func(m command.Member) bool { return m.Level < command.LevelFleets })
+	return len(c.Members) > 0 && !slices.ContainsFunc(c.Members, func(m command.Member) bool { return m.Level < command.ProtocolFleets })
 }
 
 // RecordIn returns the record of an edge in a catalog, or the zero value.

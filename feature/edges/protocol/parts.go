@@ -8,7 +8,7 @@ import (
 
 // An update or a page of versions holds at least one change, and so can be many times as large as the
 // edge has asked for. On a slow link it would hold up revocations for minutes, and on a link that keeps
-// breaking it would never arrive. From command.LevelFleets on, its encoded changes are therefore sent in
+// breaking it would never arrive. From command.ProtocolFleets on, its encoded changes are therefore sent in
 // parts. The edge keeps the parts when a link breaks, and the next upstream continues after them if it
 // would have sent the same bytes.
 

@@ -68,8 +68,8 @@ func (r *Route) UnmarshalJSON(b []byte) error {
 type Greeting struct {
 	command.EdgeRecord
 	Datacenter string
-	// Level is the sender's protocol version. Edges below command.LevelExpiry do not send it.
-	Level uint32 `json:",omitempty"`
+	// Protocol is the sender's protocol version. Edges below command.ProtocolExpiry do not send it.
+	Protocol uint32 `json:"Level,omitempty"`
 	// Process is as in edgeinfo.EdgeHost.
 	Process string `json:",omitempty"`
 }
@@ -89,8 +89,8 @@ type Welcome struct {
 	Interrupted bool `json:",omitempty"`
 	// Backfilling is set if a member is still fetching history. No edge can synchronize with it until then.
 	Backfilling bool `json:",omitempty"`
-	// Level is the upstream's protocol version. Nodes below command.LevelFleets do not send it.
-	Level uint32 `json:",omitempty"`
+	// Protocol is the upstream's protocol version.
+	Protocol uint32 `json:"Level,omitempty"`
 	// Feeds is set if the upstream is a relay that other edges follow.
 	Feeds bool `json:",omitempty"`
 	// ProofAge is the age of the upstream's freshness proof, or negative if it has none.
@@ -104,9 +104,9 @@ type FollowStart struct {
 	Head    edgedb.Head
 	Held    command.Subset
 	Catalog uint64 // digest
-	// Restrictions are those in the edge's catalog. Edges below command.LevelFleets do not send them.
+	// Restrictions are those in the edge's catalog.
 	Restrictions command.Restrictions `json:",omitzero"`
-	// Reconciles is set if the edge can close a CatalogGap. Edges below command.LevelFleets cannot.
+	// Reconciles is always set. It tells an upstream of protocol version 10 that the edge can close a CatalogGap.
 	Reconciles bool `json:",omitempty"`
 	// Synced is set if the edge has just carried out the plan that it got on this link.
 	Synced bool `json:",omitempty"`
@@ -114,8 +114,7 @@ type FollowStart struct {
 	Doubt bool `json:",omitempty"`
 	// Resume identifies the changes after Head that the edge has received, but could not apply yet.
 	Resume ResumePoint `json:",omitzero"`
-	// Wait is how long the upstream may delay its plan while the edge's catalog is current. Upstreams
-	// below command.LevelFleets ignore it.
+	// Wait is how long the upstream may delay its plan while the edge's catalog is current.
 	Wait   time.Duration `json:",omitempty"`
 	Report Report
 }
@@ -149,8 +148,6 @@ type Report struct {
 	Fed     []FedEdge `json:",omitempty"`
 	// Health is nil if the edge is older, or if it is paused and has already sent the same on this link.
 	Health *command.NodeHealth `json:",omitempty"`
-	// InOrder asks for no shortcuts, because the edge could not pass them on to an older sibling.
-	InOrder bool `json:",omitempty"`
 }
 
 // FedEdge is a relay's report on an edge that it feeds, directly or through others.
@@ -203,6 +200,7 @@ const (
 	QueryConditions = "conditions" // nothing -> command.Conditions
 	QueryValidate   = "validate"   // Validation as JSON -> whether a schema may apply
 	QuerySession    = "session"    // session ID -> null, or command.ErrOutsideSubset
+	QueryRenaming   = "renaming"   // effect.Question as JSON -> []effect.Verdict
 
 	QuerySendReports = "report"  // sitereport.Message as JSON -> sitereport.Response
 	QueryListReports = "reports" // prefix -> []command.SiteReport

@@ -62,22 +62,17 @@ type RangeHash [16]byte
 type Hasher struct {
 	sum     hash.Hash
 	scratch []byte
-	// anonymous leaves out the authors, which a snapshot file does not have. They would make all keys
-	// differ after a restore. Nodes below command.LevelFleets include them.
-	anonymous bool
 }
 
-// NewHasher returns a Hasher, which leaves out the authors if anonymous is set.
-func NewHasher(anonymous bool) *Hasher { return &Hasher{sum: sha256.New(), anonymous: anonymous} }
+// NewHasher returns a Hasher.
+func NewHasher() *Hasher { return &Hasher{sum: sha256.New()} }
 
 // Add hashes a version, and returns its encoded size. It leaves out the fields that a node forgets
 // when it compacts older versions.
 func (h *Hasher) Add(c *command.Change) int {
 	stable := *c
 	stable.Prev, stable.Wall = command.Position{}, time.Time{}
-	if h.anonymous {
-		stable.Author = nil
-	}
+	stable.Author = nil // a snapshot file has no authors, so they would make all keys differ after a restore
 	h.scratch = edgedb.AppendChange(h.scratch[:0], &stable)
 	h.sum.Write(h.scratch)
 	return len(h.scratch)

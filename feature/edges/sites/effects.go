@@ -86,7 +86,7 @@ func reviewSitePolicy(x *http.Exchange, m *gainMeter, plan command.SitePolicyPla
 		return errEmptied("Invalid site policy", "force", emptied)
 	}
 	required := http.KindsIf(plan.NeedsForce, command.EffectExpose).With(http.KindsIf(emptied != nil, command.EffectWithdraw)...)
-	return x.ReviewIn(m.view, m.finder(required), http.KindsIf(force, required.With(command.EffectExpose)...)...)
+	return x.ReviewIn(m.view, m.finder(required), http.KindsIf(force, command.EffectExpose, command.EffectWithdraw)...)
 }
 
 // reviewLabels is like reviewSitePolicy for labels, all of whose effects are required.

@@ -12,8 +12,8 @@ type gains struct {
 	exposes, undoesNarrowing bool
 }
 
-// needsForce reports whether an operator must allow the gains. Scripts of earlier releases widen sites on purpose, so what a
-// change names needs no permission, unless the cluster denies by default. change is nil for the removal of a policy.
+// needsForce reports whether an operator must allow the gains. Those that a change names need no permission, unless
+// the cluster denies by default. change is nil for the removal of a policy.
 func (g gains) needsForce(change *command.SitePolicyChange, deniesByDefault bool) bool {
 	switch {
 	case g.byLabel, g.exposes, g.undoesNarrowing:
@@ -26,4 +26,16 @@ func (g gains) needsForce(change *command.SitePolicyChange, deniesByDefault bool
 		return !change.NamesKeys() || change.Replace
 	}
 	return false
+}
+
+// statesGain reports whether change, which may be nil, names all that a site gains when its policy goes from was to is.
+func statesGain(change *command.SitePolicyChange, site string, was, is *command.SitePolicy) bool {
+	if change == nil { // Removing a policy states that its limits on writes end, but not which keys the site then gets.
+		return was.Subset(site).Includes(is.Subset(site))
+	}
+	namesKeys := change.NamesKeys() && ((is != nil && is.Unrestricted) || !is.Subset(site).Covers(""))
+	keys := namesKeys || was.Subset(site).Includes(is.Subset(site))
+	writes := change.NamesWrites() || (namesKeys && !change.Replace) || was.Writable(site).Includes(is.Writable(site))
+	history := change.HistoryAge != nil || was.HistoryLimit() == 0 || was.HistoryLimit() == is.HistoryLimit()
+	return keys && writes && history
 }

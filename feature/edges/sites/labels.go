@@ -79,10 +79,6 @@ type labelPlan struct {
 // planLabels applies a change to the labels of a site, and measures its effects.
 func planLabels(meter *gainMeter, site string, change *command.LabelChange) (plan labelPlan, err error) {
 	v := meter.view
-	if err := http.CheckSupport(v, command.LevelFleets, "site labels"); err != nil {
-		return plan, err
-	}
-
 	value, revision, err := v.Setting(command.SettingsOfSiteLabels + site)
 	if err != nil {
 		return plan, err
@@ -125,6 +121,15 @@ func planLabels(meter *gainMeter, site string, change *command.LabelChange) (pla
 	}
 	if !slices.Equal(was.Subset(site), plan.Policy.Subset(site)) {
 		plan.choice = []command.SettingChange{keptrules.KeyChoice(v, site)}
+	}
+
+	if err := meter.measureShutOut(func(awaited string) (_, _ *command.SitePolicy) {
+		if awaited != site {
+			return nil, nil
+		}
+		return was, plan.Policy
+	}); err != nil {
+		return plan, err
 	}
 
 	members, err := v.Members()
@@ -177,7 +182,7 @@ func (plan *labelPlan) measureTokenLoss(meter *gainMeter, old command.Labels, al
 	if !allowed {
 		plan.refusal = http.BadRequest(fmt.Sprintf("Invalid labels: without %s, site %s would reject %s that it accepts now",
 			dropped, site, units.Plural(lost, "token"))).
-			Advise("give the site's clients other tokens first (holdfast acl token list), and repeat the change with --allow-token-loss (AllowTokenLoss in the API)")
+			Advise("give the site's clients other tokens first (holdfast acl token list), and repeat the change with --allow lock-out (AllowTokenLoss in the API)")
 	}
 	return nil
 }

@@ -32,7 +32,7 @@ func (m *gainMeter) measureLoss(site string, was, is *command.SitePolicy) (*comm
 	} else if loss.Keys == 0 {
 		return nil, nil
 	}
-	if loss.Empty || !m.isFirstPolicy {
+	if stated := m.change.NamesKeys() && old.Covers(""); loss.Empty || !stated { // A site's first prefixes are meant to withdraw all other keys.
 		m.effects.Note(command.EffectWithdraw, summarizeLoss(site, was, is, old, next), site)
 	}
 	loss.Description = fmt.Sprintf("site %s would stop serving %s, because it would go from %s to %s",
@@ -69,7 +69,7 @@ func refuseLoss(loss *command.NarrowerSite, change *command.LabelChange) error {
 	if !change.AllowNarrower && !change.AllowEmpty {
 		return &http.Problem{
 			Status: nethttp.StatusConflict, Code: "unconfirmed", Text: loss.Description, HintInText: true,
-			Hint: "if that is intended, repeat the change with --allow-narrower (AllowNarrower in the API)",
+			Hint: "if that is intended, repeat the change with --allow withdraw (AllowNarrower in the API)",
 		}
 	}
 	return nil
@@ -78,5 +78,5 @@ func refuseLoss(loss *command.NarrowerSite, change *command.LabelChange) error {
 // errEmptied returns the error for a change that takes all keys from a site without permission. The
 // argument override says how a client of the API gives it.
 func errEmptied(title, override string, loss *command.NarrowerSite) error {
-	return http.BadRequest(title + ": " + loss.Description).Advise("if that is intended, repeat the change with --allow-empty (" + override + " in the API)")
+	return http.BadRequest(title + ": " + loss.Description).Advise("if that is intended, repeat the change with --allow withdraw (" + override + " in the API)")
 }

@@ -163,9 +163,16 @@ func planSitePolicy(meter *gainMeter, name string, change *command.SitePolicyCha
 		}
 	}
 
+	if err := meter.measureShutOut(func(site string) (was, is *command.SitePolicy) {
+		return before.Select(site, sites[site]), after.Select(site, sites[site])
+	}); err != nil {
+		return plan, err
+	}
+
 	var gained gains
 	byLabel := func(p *command.SitePolicy) bool { return p != nil && siterules.SelectsByLabel(p.Site) }
-	meter.isFirstPolicy = len(before) == 0
+	meter.change = change
+	beforeGains := len(meter.effects.Effects)
 	if change.ReleasesKeptSubsets() {
 		meter.releases = name
 	}
@@ -213,6 +220,9 @@ func planSitePolicy(meter *gainMeter, name string, change *command.SitePolicyCha
 
 	gained.wider, gained.exposes, gained.undoesNarrowing = len(plan.Wider) > 0, exposed, meter.undoesNarrowing
 	plan.NeedsForce = gained.needsForce(change, before.Named("*").DeniesByDefault())
+	if !plan.NeedsForce && !meter.unstated && len(overlaps) == 0 { // The change names all of its gains.
+		meter.effects.Effects = meter.effects.Effects[:beforeGains]
+	}
 	plan.Overridden = change.Overridden(before, sites)
 	plan.Narrower, err = meter.planLosses(sites, before, after)
 	return plan, err
@@ -225,24 +235,6 @@ func checkSitePolicy(v command.View, p *command.SitePolicy) error {
 	}
 	if p.Site == v.Cluster().HomeSite && !p.Unrestricted {
 		return http.BadRequest("Invalid site policy: " + p.Site + " is the home site, which is never restricted").Advise("use ACLs to restrict its clients")
-	}
-	for _, feature := range []struct {
-		used  bool
-		level uint32
-		name  string
-	}{
-		{true, command.LevelSites, "site policies"},
-		{siterules.SelectsByLabel(p.Site), command.LevelFleets, "site labels"},
-		{p.HistoryAge != "", command.LevelFleets, "limiting the history of edges"},
-		{p.NoKeys, command.LevelFleets, "edges that hold no keys"},
-		{len(p.Prefixes) > 0, command.LevelEdges, "the prefixes of edge sites"},
-	} {
-		if !feature.used {
-			continue
-		}
-		if err := http.CheckSupport(v, feature.level, feature.name); err != nil {
-			return err
-		}
 	}
 	return nil
 }

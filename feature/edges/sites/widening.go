@@ -39,8 +39,10 @@ type gainMeter struct {
 	undoesNarrowing bool
 	// effects holds the gains and losses that have been measured.
 	effects command.Plan
-	// isFirstPolicy is set for the first policy of a cluster, whose stated purpose is to withdraw all other keys.
-	isFirstPolicy bool
+	// change is the request, or nil if it removes a policy or changes labels.
+	change *command.SitePolicyChange
+	// unstated is set once measure has found a gain that change does not name.
+	unstated bool
 }
 
 type treeSize struct{ keys, bytes uint64 }
@@ -88,6 +90,7 @@ func (m *gainMeter) measure(site string, was, is *command.SitePolicy) (*command.
 	if gain == "" {
 		return nil, nil
 	}
+	m.unstated = m.unstated || !statesGain(m.change, site, was, is)
 	m.effects.Note(command.EffectExpose, summarizeGain(site, was, is, old, next), site)
 	wider := &command.WiderSite{Site: site}
 	if !old.Includes(next) {
@@ -237,5 +240,5 @@ func errWider(title, override string, wider ...command.WiderSite) error {
 	if len(wider) > 1 {
 		text += fmt.Sprintf("; %s would also be widened", units.Plural(len(wider)-1, "other site"))
 	}
-	return http.BadRequest(text).Advise("if that is intended, repeat the change with --allow-wider (" + override + " in the API)")
+	return http.BadRequest(text).Advise("if that is intended, repeat the change with --allow expose (" + override + " in the API)")
 }

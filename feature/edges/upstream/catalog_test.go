@@ -47,7 +47,7 @@ func (l *catalogLink) must(err error) {
 // connect begins a new link.
 func (l *catalogLink) connect() {
 	l.feed = catalogFeed{}
-	l.receive(l.feed.begin(&protocol.FollowStart{Catalog: l.stored.Digest(), Reconciles: true}, &Offer{Catalog: l.upstream}))
+	l.receive(l.feed.begin(&protocol.FollowStart{Catalog: l.stored.Digest()}, &Offer{Catalog: l.upstream}))
 }
 
 func (l *catalogLink) receive(sent protocol.Update) {
@@ -214,16 +214,6 @@ func TestReconciler_StoresOnlySafeStatesWhileTheCatalogChanges(t *testing.T) {
 	}
 }
 
-func TestCatalogFeed_SendsAnOlderEdgeEverythingAtOnce(t *testing.T) {
-	var feed catalogFeed
-	r := rand.New(rand.NewPCG(4, 4))
-	old := (*edgedb.Catalog)(nil).With(entries(r, tokenEntries, 1, 1))
-	o := &Offer{Catalog: (*edgedb.Catalog)(nil).With(entries(r, tokenEntries, 10, protocol.InitialPage))}
-	if u := feed.begin(&protocol.FollowStart{Catalog: old.Digest()}, o); u.Gap != protocol.GapNone || u.CatalogAfter(old).Digest() != o.Catalog.Digest() {
-		t.Errorf("the plan has %d entries and the gap %d", len(u.Catalog.Put), u.Gap)
-	}
-}
-
 func TestCatalogFeed_WithdrawsNothingThatARelayHasYetToFetch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		relay := &catalogLink{T: t, upstream: (*edgedb.Catalog)(nil).With(entries(rand.New(rand.NewPCG(5, 5)), tokenEntries, 500, 200))}
@@ -259,7 +249,7 @@ func TestReconciler_RejectsInvalidPages(t *testing.T) {
 
 func TestDecodeCatalogRequest_RejectsCostlyProbes(t *testing.T) {
 	names := func(from, to string) protocol.Probe {
-		return protocol.Probe{NameRange: edgedb.NameRange{From: from, To: to}}
+		return protocol.Probe{From: from, To: to}
 	}
 	for name, probes := range map[string][]protocol.Probe{
 		"overlapping": {names("a", "c"), names("b", "d")}, "repeated": {{}, {}}, "reversed": {names("b", "a")},

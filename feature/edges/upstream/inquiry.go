@@ -28,15 +28,9 @@ func (s *Server) Inspect(ctx context.Context, q edgeinfo.EdgeInquiry) (none edge
 	if links := s.edges[q.ID]; links != nil {
 		t = *currentOf(copyOf(links))
 	}
-	older := t.via != nil && t.via.level.Load() < command.LevelFleets
 	s.mu.Unlock()
-	switch {
-	case !t.isOpen():
+	if !t.isOpen() {
 		return none, command.ErrEdgeUnreachable.With("%s is no longer connected to %s", q.Name, s.name)
-	case older && t.via.peer.ID == q.ID:
-		return none, command.ErrEdgeTooOld.With("%s runs an older version", q.Name)
-	case older:
-		return none, command.ErrEdgeTooOld.With("%s, which feeds %s, runs an older version", t.via.peer.Name, q.Name)
 	}
 	return t.via.inquire(ctx, q)
 }

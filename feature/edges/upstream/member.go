@@ -164,7 +164,7 @@ func (m *memberSource) Open(name string) (o *Offer, err error) {
 	return o, err
 }
 
-func (m *memberSource) Applied(site string, p Progress) (revision uint64, level bool) {
+func (m *memberSource) Applied(site string, p Progress) (revision uint64, caughtUp bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.index.applied(site, p)
@@ -276,6 +276,8 @@ func (m *memberSource) Query(ctx context.Context, site string, q protocol.Query)
 		return m.listReports(ctx, site, q.Arg)
 	case protocol.QueryValidate:
 		return protocol.ToJSON(m.validate(ctx, site, q.Arg))
+	case protocol.QueryRenaming:
+		return protocol.ToJSON(m.reviewRenaming(ctx, site, q.Arg))
 	case protocol.QuerySession:
 		return protocol.ToJSON[any](nil, m.checkSession(ctx, site, q.Arg))
 	}
@@ -297,7 +299,7 @@ func (m *memberSource) reportWitness(ctx context.Context, site string, w command
 	v.Close()
 	return m.member.ReportWitness(ctx, command.Witness{
 		Name: "an edge at site " + site, Epoch: w.Epoch, Revision: w.Revision, Lineage: w.Lineage, Wall: w.Wall,
-		Locks: w.Locks, Longest: w.Longest, Unreadable: w.Unreadable, Site: site, Restrictions: w.Restrictions, Records: w.Records,
+		Locks: w.Locks, Unreadable: w.Unreadable, Site: site, Restrictions: w.Restrictions, Records: w.Records,
 	})
 }
 
@@ -318,5 +320,3 @@ func (m *memberSource) checkSession(ctx context.Context, site, id string) error 
 	})
 	return err
 }
-
-func (m *memberSource) NoteLevel(string, uint32) {}

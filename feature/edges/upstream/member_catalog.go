@@ -88,13 +88,10 @@ func pauseForEdges(s *command.Setting) *command.Setting {
 		return nil
 	}
 	p := command.DecodeLockPause(s.Value, "")
-	part := command.LockPause{Cluster: p.Cluster, Longest: p.Longest, Unknown: p.Unknown || p.LastEnd() >= command.Never}
-	if p.Length > max(p.Longest, command.MinLockPause) { // an edge has no cluster time, so it reports the whole length
-		part.Length = p.Length
-	}
-	if part.Longest == 0 && part.Length == 0 && !part.Unknown {
+	if !p.Unknown && p.LastEnd() < command.Never {
 		return nil
 	}
+	part := command.LockPause{Cluster: p.Cluster, Unknown: true}
 	return &command.Setting{Name: s.Name, Value: bytesutil.MustJSON(part), ModifyRevision: s.ModifyRevision}
 }
 

@@ -338,8 +338,8 @@ func TestCatalogs_UpdateReadsAndWakesOnlyWhatAChangeConcerns(t *testing.T) {
 func TestCatalogs_GiveASiteOnlyTheMirrorsOfItsKeys(t *testing.T) {
 	f, c, copying := newFakeState(), &catalogs{}, command.MirrorCopy{Unfinished: true}
 	f.set(command.SettingMirrors, []command.Mirror{
-		{ID: "a", Scope: command.Scope{Prefix: "a/", Except: []string{"secret/"}}, Copy: copying},
-		{ID: "b", Scope: command.Scope{Prefix: "b/"}, Copy: copying},
+		{ID: "a", Prefix: "a/", Except: []string{"secret/"}, Copy: copying},
+		{ID: "b", Prefix: "b/", Copy: copying},
 	}, true)
 	if err := c.placeMirrors(f, "shop", keyrecord.NewSubset("a/shop/")); err != nil {
 		t.Fatal(err)

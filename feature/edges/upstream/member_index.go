@@ -197,7 +197,7 @@ func firstAfter(lists [][]uint64, after uint64) (first uint64) {
 
 // applied implements source.applied. An edge has every change up to the next one that concerns its
 // site, even if it is cut off.
-func (x *index) applied(name string, p Progress) (revision uint64, level bool) {
+func (x *index) applied(name string, p Progress) (revision uint64, caughtUp bool) {
 	s := x.sites[name]
 	switch {
 	case s == nil || p.Revision == 0 || (p.Generation != 0 && p.Generation != x.generation):

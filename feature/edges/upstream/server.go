@@ -67,14 +67,6 @@ type session struct {
 	// hurry wakes a waiting fetch when wanted has been raised or nudged has been set.
 	hurry  wake.Signal
 	nudged atomic.Bool
-	// level is the edge's protocol version, or 0 if that is below command.LevelExpiry.
-	level atomic.Uint32
-	// ignoresACLs is set once the edge has reported command.IgnoresACLs, and probed once it has had the chance to.
-	ignoresACLs, probed atomic.Bool
-	// inOrder is InOrder of the edge's last report.
-	inOrder atomic.Bool
-	// lostTTL is set once a TTL has been withheld from the edge.
-	lostTTL atomic.Bool
 	// toldFresh is protocol.Route.Fresh as of the last welcome, or the last report of a paused edge.
 	toldFresh atomic.Bool
 	running   sync.WaitGroup
@@ -109,10 +101,6 @@ func (s *Server) Serve(ctx context.Context, l *transport.EdgeLink) {
 		s.log.Debug("an edge has disconnected", "edge", ss.peer.Name, "site", ss.peer.Site, "reason", err)
 	}
 }
-
-// interleaves reports whether the edge fetches updates while it synchronizes, and adds prefixes and
-// history while it follows.
-func (ss *session) interleaves() bool { return ss.level.Load() >= command.LevelFleets }
 
 func (ss *session) handle(ctx context.Context, method uint8, req []byte) ([]byte, error) {
 	if method == protocol.MethodGreet {
@@ -199,15 +187,19 @@ func (ss *session) greet(ctx context.Context, req []byte) (w protocol.Welcome, e
 	if r.Site != ss.peer.Site || (!own && !admitted) {
 		return w, command.ErrWrongCertificate.With("%s at site %s cannot register %s at site %s", ss.peer.Name, ss.peer.Site, r.Name, r.Site)
 	}
+	if own && g.Protocol < command.ProtocolFleets { // It may ignore the cluster's ACL mode. Unlike ErrRemoved, this error erases nothing.
+		ss.log.Warn("rejected an edge whose version is too old; it serves its old keys until it is upgraded",
+			"edge", r.Name, "site", r.Site, "version", r.Version)
+		return w, command.ErrCommandLevel.With("%s runs a protocol version below %d; upgrade it, and start it again; its data is kept",
+			r.Name, command.ProtocolFleets)
+	}
 	if err := ss.admitInTurn(ctx, r); err != nil {
 		return w, err
 	}
 
 	if own {
-		ss.level.Store(g.Level)
-		ss.source.NoteLevel(r.ID, g.Level)
 		ss.Server.mu.Lock()
-		ss.host = edgeinfo.EdgeHost{Address: r.Address, Process: g.Process, Level: g.Level}
+		ss.host = edgeinfo.EdgeHost{Address: r.Address, Process: g.Process, Protocol: g.Protocol}
 		ss.Server.mu.Unlock()
 	}
 
@@ -222,15 +214,12 @@ func (ss *session) greet(ctx context.Context, req []byte) (w protocol.Welcome, e
 	}
 	defer o.View.Close()
 	w.Route, w.Cluster, w.Head, w.HasData, w.Siblings = ss.source.Route(), o.View.Cluster(), o.Head, o.Head.Revision > 0, protocol.EdgesIn(o.Catalog)
-	if o.Deferred.Until > 0 && !ss.interleaves() {
-		w.Route.Home = false // this relay cannot feed an older edge yet, which then dials a member
-	}
 	if own {
 		ss.toldFresh.Store(w.Route.Fresh)
 	}
 
 	copying, interrupted := ss.source.Transfer()
-	w.Level, w.Copying, w.Interrupted = command.Level, !w.HasData && copying, interrupted
+	w.Protocol, w.Copying, w.Interrupted = command.Protocol, !w.HasData && copying, interrupted
 	if o.Partial {
 		w.Lacks = protocol.Lacking(o.Catalog.Subset(), o.Subset)
 	}
@@ -269,44 +258,11 @@ func (ss *session) open() (*Offer, error) {
 	if foreign := protocol.CheckSameCluster(ss.peer.ClusterID, o.View.Cluster().ID); foreign != nil {
 		err = foreign
 	}
-	if err == nil {
-		err = ss.checkEnforces(o)
-	}
 	if err != nil {
 		o.View.Close()
 		return nil, err
 	}
-	if ss.level.Load() < command.LevelExpiry {
-		o.View = withoutTTLs{o.View, ss}
-	}
 	return o, nil
-}
-
-// withoutTTLs is the view for an older edge, which gets keys without their TTLs. It still gets the
-// deletes when they expire.
-type withoutTTLs struct {
-	View
-	session *session
-}
-
-// dropTTL removes the TTL from the changes that fn gets, and logs the first loss on this link.
-func (ss *session) dropTTL(fn func(command.Change) bool) func(command.Change) bool {
-	return func(c command.Change) bool {
-		if c.Record.TTL != 0 && !ss.lostTTL.Swap(true) {
-			ss.log.Warn("an edge is too old for TTLs, and gets keys without them; upgrade it, or keys that are copied through it will not expire",
-				"edge", ss.peer.Name, "site", ss.peer.Site)
-		}
-		c.Record.TTL = 0
-		return fn(c)
-	}
-}
-
-func (v withoutTTLs) ScanVersions(sel command.Versions, fn func(command.Change) bool) error {
-	return v.View.ScanVersions(sel, v.session.dropTTL(fn))
-}
-
-func (v withoutTTLs) ChangesAfter(prefix string, after command.Position, to uint64, fn func(command.Change) bool) error {
-	return v.View.ChangesAfter(prefix, after, to, v.session.dropTTL(fn))
 }
 
 // scanning waits for a turn to scan the state. The caller must call done afterwards.

@@ -35,16 +35,13 @@ func (ss *session) begin(ctx context.Context, req []byte) ([]byte, error) {
 	ss.setPlaced(false)
 	result, err := ss.plan(ctx, &p, false)
 	if errors.Is(err, errUnconfirmed) {
-		if err = ss.reportWitness(ctx, p.Head, false); err == nil {
+		if err = ss.reportWitness(ctx, p.Head); err == nil {
 			_, err = ss.readConsistently(ctx)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%s is behind this edge or has a different history, and cannot reach the leader: %v", ss.name, err)
 		}
 		result, err = ss.plan(ctx, &p, true)
-	}
-	if err == nil && result.Lost && !p.Reconciles { // such an edge is too old to report its locks
-		err = ss.reportWitness(ctx, p.Head, true)
 	}
 	if err == nil {
 		result, err = ss.restrict(ctx, &p, result)
@@ -79,17 +76,14 @@ func (ss *session) awaitCatalogChange(ctx context.Context, p *protocol.FollowSta
 	}
 }
 
-// reportWitness tells the leader of an edge's position, which a rollback may have lost.
-func (ss *session) reportWitness(ctx context.Context, h edgedb.Head, locksUnknown bool) error {
-	w := command.Witness{Epoch: h.Epoch, Revision: h.Revision, Lineage: recovery.Hex(h.Lineage), Unreadable: locksUnknown}
+// reportWitness tells the leader of an edge's position, which a disk revert may have lost.
+func (ss *session) reportWitness(ctx context.Context, h edgedb.Head) error {
+	w := command.Witness{Epoch: h.Epoch, Revision: h.Revision, Lineage: recovery.Hex(h.Lineage)}
 	// A catalog that is very far ahead may be from a later epoch than h.Epoch.
 	if h.CatalogRevision > h.Revision && h.CatalogRevision-h.Revision < 1<<31 {
 		w.Revision, w.Lineage = h.CatalogRevision, ""
 	}
 	_, err := ss.source.Query(ctx, ss.peer.Site, protocol.Query{Kind: protocol.QueryWitness, Arg: string(bytesutil.MustJSON(w))})
-	if errors.Is(err, command.ErrNotOnEdge) { // this relay's upstream runs an older version
-		return nil
-	}
 	return err
 }
 
@@ -114,20 +108,17 @@ func (ss *session) plan(ctx context.Context, p *protocol.FollowStart, confirmed 
 		return result, command.ErrNotReady.With("%s is still fetching the site's keys", ss.name)
 	case p.Head.Epoch > o.Head.Epoch:
 		return result, fmt.Errorf("%s is in epoch %d, but this edge has followed epoch %d", ss.name, o.Head.Epoch, p.Head.Epoch)
-	case p.Synced && ss.inGeneration(o) && p.Head.Revision == f.head.Revision && ss.canFollow(o, p):
+	case p.Synced && ss.inGeneration(o) && p.Head.Revision == f.head.Revision && o.Subset.Includes(p.Held):
 	default:
 		// If this node's state was replaced, what it has sent before may have been wrong.
 		p.Doubt = p.Doubt || (f.subset != nil && !ss.inGeneration(o))
-		if result, err = planFor(p, o, confirmed, ss.canFollow(o, p)); err != nil {
+		if result, err = planFor(p, o, confirmed, o.Subset.Includes(p.Held)); err != nil {
 			return result, err
 		}
 	}
 
 	keys, earlier, sent := f.subset, f.backlog, f.sent
-	*f = (feed{head: p.Head, subset: o.Subset, held: o.Subset})
-	if ss.interleaves() {
-		f.held = o.Subset.Intersect(p.Held)
-	}
+	*f = (feed{head: p.Head, subset: o.Subset, held: o.Subset.Intersect(p.Held)})
 	if result.Target != nil {
 		f.head = *result.Target
 		result.LostAfter = cmp.Or(o.Catalog.Cluster().Outages.LostAfter(p.Head.Revision, p.Head.Wall), result.LostAfter)
@@ -145,7 +136,7 @@ func (ss *session) plan(ctx context.Context, p *protocol.FollowStart, confirmed 
 		f.backlog = earlier // it may have changes that have been compacted since
 	} else {
 		earlier.close()
-		if !f.complete && ss.interleaves() {
+		if !f.complete {
 			f.backlog = ss.startBacklog(ctx, o, f.sent)
 		}
 	}
@@ -164,20 +155,12 @@ func (ss *session) plan(ctx context.Context, p *protocol.FollowStart, confirmed 
 }
 
 // canFeed reports whether o has enough to feed an edge at p. A relay that is still fetching prefixes or
-// history can feed the edges that hold no other prefixes, if they know how to add the rest later.
+// history can feed the edges that hold no other prefixes.
 func (ss *session) canFeed(o *Offer, p *protocol.FollowStart) bool {
-	switch {
-	case o.Head.Revision == 0 || (o.Partial && len(o.Subset) == 0):
+	if o.Head.Revision == 0 || (o.Partial && len(o.Subset) == 0) {
 		return false
-	case !ss.interleaves():
-		return !o.Partial && o.unfilledUpTo(o.Subset) == 0 && o.Deferred.Until == 0
 	}
 	return o.Subset.Includes(p.Held.Intersect(o.Catalog.Subset()))
-}
-
-// canFollow reports whether the prefixes that an edge holds allow it to follow o.
-func (ss *session) canFollow(o *Offer, p *protocol.FollowStart) bool {
-	return slices.Equal(p.Held, o.Subset) || (ss.interleaves() && o.Subset.Includes(p.Held))
 }
 
 // isAheadOf reports whether the edge knows of a revision whose keys o lacks.
@@ -196,7 +179,7 @@ func planFor(p *protocol.FollowStart, o *Offer, confirmed, canFollow bool) (prot
 		lost = true // the backup did not record where the edge's epoch ended, so the edge compares its keys
 	}
 	// Without lineages, only the time shows that the edge has seen a newer history than this node,
-	// such as the one after a rollback of the home site.
+	// such as the one after a revert of the home site.
 	doubtful := !comparable && p.Head.Wall > o.Head.Wall
 
 	target := o.Head

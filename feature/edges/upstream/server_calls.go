@@ -92,9 +92,7 @@ func (ss *session) scanner(ctx context.Context, seen *protocol.Compaction) proto
 		}
 		*seen = protocol.Compaction{Oldest: o.Head.Oldest, Buried: o.Head.Buried}
 		sel.Oldest = max(sel.Oldest, o.Head.Oldest)
-		if ss.interleaves() {
-			sel.Revision = max(sel.Revision, o.Head.Oldest) // the edge gets the changes in between as updates
-		}
+		sel.Revision = max(sel.Revision, o.Head.Oldest) // the edge gets the changes in between as updates
 		return o.View.ScanVersions(sel, fn)
 	}
 }
@@ -108,7 +106,7 @@ func (ss *session) hashes(ctx context.Context, b []byte) ([]byte, error) {
 	var seen protocol.Compaction
 	var all []byte
 	for _, sel := range req.Ranges {
-		h, err := protocol.HashRange(ctx, protocol.NewHasher(ss.interleaves()), ss.scanner(ctx, &seen), sel)
+		h, err := protocol.HashRange(ctx, protocol.NewHasher(), ss.scanner(ctx, &seen), sel)
 		if err != nil {
 			return nil, fmt.Errorf("hash the keys under %q: %w", sel.Prefix, err)
 		}
@@ -158,8 +156,5 @@ func (ss *session) versions(ctx context.Context, b []byte) ([]byte, error) {
 	}
 
 	response := binary.AppendUvarint(seen.Append(nil), complete)
-	if ss.interleaves() {
-		return ss.unsent.appendFirst(response, page, &req), nil
-	}
-	return append(response, page...), nil
+	return ss.unsent.appendFirst(response, page, &req), nil
 }

@@ -26,8 +26,8 @@ type catalogFeed struct {
 	// any gaps. head is the upstream's head at that time.
 	sent *edgedb.Catalog
 	head edgedb.Head
-	// reconciles is false for an older edge, which needs each difference in one piece.
-	reconciles bool
+	// begun is set once the edge has sent its position.
+	begun bool
 	// waitingSince is the time at which check first made the edge wait.
 	waitingSince time.Time
 }
@@ -52,12 +52,12 @@ func (c *catalogFeed) check(p *protocol.FollowStart, o *Offer) error {
 // begin returns the part of a plan that takes an edge at p to the catalog of o.
 func (c *catalogFeed) begin(p *protocol.FollowStart, o *Offer) protocol.Update {
 	u := protocol.Update{Head: &o.Head}
-	c.reconciles = p.Reconciles
+	c.begun = true
 	switch {
 	case p.Catalog == o.Catalog.Digest():
 		c.sent = o.Catalog
 	case p.Catalog == c.sent.Digest():
-	case p.Catalog == 0 || !c.reconciles:
+	case p.Catalog == 0:
 		c.sent, u.NewCatalog = nil, true
 	default:
 		c.sent, u.Gap = o.Catalog, protocol.GapAny
@@ -74,9 +74,6 @@ func (c *catalogFeed) advance(o *Offer, maxBytes int) (d edgedb.CatalogDiff, gap
 	old := c.sent
 	c.sent, c.head = o.Catalog, o.Head
 	d = o.Catalog.DiffFrom(old)
-	if !c.reconciles {
-		return d, protocol.GapNone
-	}
 	urgent := 0
 	for _, name := range d.Delete {
 		urgent += len(name)
@@ -153,7 +150,7 @@ func (ss *session) catalogPage(ctx context.Context, b []byte) ([]byte, error) {
 	}
 	defer o.View.Close()
 	switch c := &ss.catalog; {
-	case !c.reconciles:
+	case !c.begun:
 		return nil, fmt.Errorf("%s must send its position before it asks for the catalog", ss.peer.Name)
 	case o.Head.Epoch < c.head.Epoch || o.Head.CatalogRevision < c.head.CatalogRevision:
 		return nil, errReplaced // an older catalog could bring back a revoked token

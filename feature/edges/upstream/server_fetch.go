@@ -138,11 +138,7 @@ func (ss *session) trackReport(r *protocol.Report) error {
 	}
 	defer o.View.Close()
 	ss.track(ss, r, o.Catalog)
-	ss.inOrder.Store(r.InOrder)
-	if (command.EdgeReport{Problem: r.Problem}).IgnoresACLs() {
-		ss.ignoresACLs.Store(true)
-	}
-	return ss.checkEnforces(o)
+	return nil
 }
 
 // nextUpdate returns the update that brings the edge closer to the current state. If there is no
@@ -165,13 +161,10 @@ func (ss *session) nextUpdate(ctx context.Context, maxBytes int, due bool) (*pro
 		return &protocol.Update{Restart: true}, nil, nil
 	}
 
-	if ss.interleaves() && ss.isPlaced(o) && !ss.inOrder.Load() {
+	if ss.isPlaced(o) {
 		f.considerShortcut(o, maxBytes)
 	}
 	f.shortcut.inherit(o, f.sent)
-	if f.shortcut.Until > 0 && !ss.interleaves() {
-		return &protocol.Update{Restart: true}, nil, nil // an older edge needs another upstream until this relay has all changes
-	}
 
 	b := batch{held: f.held, maxBytes: maxBytes, omits: f.shortcut.omits}
 	reached, err := f.collect(o, &b)
@@ -181,10 +174,8 @@ func (ss *session) nextUpdate(ctx context.Context, maxBytes int, due bool) (*pro
 		return nil, nil, err
 	}
 
-	u, head := &protocol.Update{Encoded: b.encoded, Skipped: edgedb.Coalesce(b.skipped, protocol.MaxSpans)}, o.Head
-	if ss.interleaves() {
-		u.Encoded, f.unsent = cutPart(b.encoded, maxBytes)
-	}
+	u, head := &protocol.Update{Skipped: edgedb.Coalesce(b.skipped, protocol.MaxSpans)}, o.Head
+	u.Encoded, f.unsent = cutPart(b.encoded, maxBytes)
 	u.Continued = len(f.unsent) > 0
 	u.More = u.Continued || reached != command.EndOf(head.Revision)
 	if u.Continued {

@@ -86,12 +86,12 @@ func (s *Server) sighting(links []tracked) edgeinfo.EdgeSighting {
 		Problem:     t.problem,
 		Health:      t.health,
 		TLS:         t.tls,
-		Level:       t.host.Level,
+		Level:       t.host.Protocol,
 	}
 	r.Older = t.host.Process == "" // older edges neither send it nor pass it on
 
-	var level bool
-	r.Applied, level = s.source.Applied(t.site, t.progress)
+	var caughtUp bool
+	r.Applied, caughtUp = s.source.Applied(t.site, t.progress)
 	if !t.progress.proof.IsZero() {
 		r.Staleness = protocol.Seconds(t.progress.proof.Age(node.Now(s.backend.Clock())))
 	}
@@ -100,7 +100,7 @@ func (s *Server) sighting(links []tracked) edgeinfo.EdgeSighting {
 		r.State, r.Health = command.EdgeUnreachable, condition.Settings(r.Health)
 	case t.paused:
 		r.State = command.EdgePaused
-	case level || (r.Staleness >= 0 && r.Staleness < protocol.SilentAfter.Seconds()):
+	case caughtUp || (r.Staleness >= 0 && r.Staleness < protocol.SilentAfter.Seconds()):
 		r.State = command.EdgeLevel
 	}
 
@@ -149,7 +149,7 @@ func (s *Server) Fed() (edges []protocol.FedEdge) {
 		}
 		if r := s.sighting(links); r.Cloned {
 			e.Cloned, e.Behind, e.Problem = true, true, r.Problem
-		} else if applied, level := s.source.Applied(t.site, t.progress); !level {
+		} else if applied, caughtUp := s.source.Applied(t.site, t.progress); !caughtUp {
 			e.Behind, e.Applied = true, applied
 		}
 		edges = append(edges, e)

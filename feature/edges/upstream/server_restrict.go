@@ -9,14 +9,6 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-// checkEnforces returns an error if the edge would serve protected keys without a token.
-func (ss *session) checkEnforces(o *Offer) error {
-	if ss.ignoresACLs.Load() && o.requiresACLs() {
-		return fmt.Errorf("%s gets no keys, because it does not enforce the cluster's ACL mode; upgrade it, or restart it with --acl", ss.peer.Name)
-	}
-	return nil
-}
-
 // restrict replaces a plan that would expose keys at the edge at p.
 func (ss *session) restrict(ctx context.Context, p *protocol.FollowStart, planned protocol.Plan) (protocol.Plan, error) {
 	o, err := ss.open()
@@ -24,13 +16,6 @@ func (ss *session) restrict(ctx context.Context, p *protocol.FollowStart, planne
 		return planned, err
 	}
 	o.View.Close()
-	if !p.Reconciles && planned.Target != nil && o.requiresACLs() && !ss.probed.Swap(true) {
-		// An older edge reports command.IgnoresACLs only once it has the catalog.
-		return protocol.Plan{Catalog: planned.Catalog, Later: true}, nil
-	}
-	if !p.Reconciles && len(p.Held) > 0 && !p.Held.Covers("") { // an older edge reports only the prefixes that it holds
-		p.Restrictions = command.Restrictions{Limited: true, Keys: p.Held}
-	}
 	at := max(p.Head.Revision, p.Head.CatalogRevision)
 	if !planned.Loses(at, o.Catalog) || (!p.Restrictions.Mode.Enforces() && !p.Restrictions.Limited) {
 		return planned, nil

@@ -12,10 +12,10 @@ import (
 
 // Backend is the member or edge that carries out the requests of the edges that it feeds.
 type Backend interface {
+	command.ViewReader
 	Clock() node.Clock
 	// Proof returns the time as of which the node's state is proven to be up to date.
 	Proof() (t node.Instant, ok bool)
-	Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error)
 	Propose(ctx context.Context, c command.Command) (command.Result, error)
 	AwaitWrite(ctx context.Context, res command.Result) bool
 	RenewSession(ctx context.Context, id string) (command.Session, error)
@@ -33,9 +33,7 @@ type Source interface {
 	Open(site string) (*Offer, error)
 	// Applied returns the revision up to which an edge that has reached p has every change that
 	// concerns it, and whether it lacks nothing.
-	Applied(site string, p Progress) (revision uint64, level bool)
-	// NoteLevel is told the protocol version of each edge that greets the upstream.
-	NoteLevel(id string, level uint32)
+	Applied(site string, p Progress) (revision uint64, caughtUp bool)
 	Datacenter() string
 	// Transfer returns a relay's Edge.copying and Edge.interrupted.
 	Transfer() (copying, interrupted bool)
@@ -94,11 +92,4 @@ type Progress struct {
 	Generation uint64
 	subset     command.Subset
 	proof      node.Instant // on this node's clock; zero if there is none
-}
-
-// requiresACLs reports whether an operator has turned ACLs on. A cluster that was merely upgraded keeps
-// feeding the edges that ignore them. So does one that was bootstrapped in the mode allow, to avoid an outage.
-func (o *Offer) requiresACLs() bool {
-	s := protocol.ACLSettingIn(o.Catalog)
-	return (s.ChosenAt > 0 && s.Mode.Enforces()) || (s.SinceBootstrap && s.Mode == command.ACLDeny)
 }

@@ -14,11 +14,8 @@ func (m *memberSource) validate(ctx context.Context, site, encoded string) (hasS
 	if err != nil {
 		return false, err
 	}
-	var schemas *valueschema.Set
-	if _, err := m.member.Read(ctx, command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) (err error) {
-		schemas, err = m.schemas.Read(v)
-		return err
-	}); err != nil {
+	schemas, err := command.ReadWith(ctx, m.member, command.ReadConsistent, func(v command.View) (*valueschema.Set, error) { return m.schemas.Read(v) })
+	if err != nil {
 		return false, err
 	}
 	var policy *command.SitePolicy

@@ -5,9 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 
-	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
@@ -18,7 +16,7 @@ var ErrInterrupted = errors.New("the recovery was interrupted")
 // Apply writes each key that has no conflict, unless it has changed since Compare. It then marks each source as
 // resolved if all of its writes are in the cluster, which ends its warning.
 func (p *Plan) Apply(ctx context.Context) error {
-	if err := p.locks.ExtendPause(ctx, p.c, p.opt.Notes, p.opt.Strict); err != nil {
+	if err := p.locks.Withhold(ctx, p.c); err != nil {
 		return err
 	}
 	unrestored := p.required.restore(ctx, p.c)
@@ -67,8 +65,8 @@ func (p *Plan) awaitUnchanged(ctx context.Context) error {
 			continue
 		}
 		err := p.c.AwaitRequiredJournals(ctx, k.Key)
-		switch e, ok := errors.AsType[*client.Error](err); {
-		case err == nil, ok && e.Status == http.StatusNotFound: // the node is too old for requirements
+		switch {
+		case err == nil:
 		case isRefused(err):
 			p.warn(fmt.Sprintf("cannot check whether any required journals have the unchanged keys: %v", err))
 		default:

@@ -7,7 +7,6 @@ import (
 	"io"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
@@ -25,8 +24,6 @@ type fork struct {
 	kept uint64
 	// found is the value of kept that --after-rev has replaced, or 0.
 	found uint64
-	// abandoned is a time by which the cluster had left the span, or zero if unknown.
-	abandoned time.Time
 	// Point is the position in the span after which its changes were lost.
 	journal.Point
 }
@@ -63,7 +60,7 @@ func (f *journalSource) findForks(ctx context.Context, c *client.Client, r *jour
 			"cannot tell which timeline to recover from; %s has %s", f.name, coverage.Describe())
 	case len(forks) == 0:
 		selected := slices.IndexFunc(coverage, func(i command.Interval) bool { return i.Last == newest.Moment })
-		if lost, err = rollbackForks(ctx, c, r, selected); err != nil {
+		if lost, err = revertForks(ctx, c, r, selected); err != nil {
 			return nil, err
 		}
 		forks = lost
@@ -94,9 +91,9 @@ func (f *journalSource) findForks(ctx context.Context, c *client.Client, r *jour
 	return forks, nil
 }
 
-// rollbackForks returns a fork for the selected span and for each adjacent one that the same rollback has lost,
+// revertForks returns a fork for the selected span and for each adjacent one that the same disk revert has lost,
 // oldest first. A restore or a jump of revisions among the lost writes splits them into several spans.
-func rollbackForks(ctx context.Context, c *client.Client, r *journal.Reader, selected int) (forks []fork, err error) {
+func revertForks(ctx context.Context, c *client.Client, r *journal.Reader, selected int) (forks []fork, err error) {
 	coverage := r.Coverage()
 	keptOf := func(span int) (uint64, error) {
 		r.Timeline = coverage[span].Timeline
@@ -192,14 +189,14 @@ func promotionForks(ctx context.Context, c *client.Client, coverage command.Cove
 		case span.First.Lineage == next.First.Lineage:
 			next = span
 		case beginsEpoch(&next) && next.First.Epoch > 1 && (span.First.Epoch < next.First.Epoch || beginsEpoch(&span)):
-			forks = append(forks, fork{span: i, kept: next.Follows, abandoned: next.First.Time})
+			forks = append(forks, fork{span: i, kept: next.Follows})
 			if span.First.Revision <= next.Follows {
 				next = span
 			}
 		// A promotion followed this span, but its revision is unknown: history no longer reaches
 		// back to the promotion, and no base was taken at that point.
 		case span.First.Epoch < next.First.Epoch:
-			forks, next = append(forks, fork{span: i, abandoned: next.First.Time}), span
+			forks, next = append(forks, fork{span: i}), span
 		case span.First.Revision <= next.First.Revision:
 			next = span
 		}
@@ -277,15 +274,15 @@ func lastKept(ctx context.Context, c *client.Client, r *journal.Reader, s *journ
 	return kept, nil
 }
 
-// checkOtherJournals warns if another journal may have later acknowledged writes, or returns an error in strict
-// mode. A journal that follows the cluster again has reported its lost writes.
+// checkOtherJournals returns an error if another journal may have later acknowledged writes.
+// A journal that follows the cluster again has reported its lost writes.
 func (f *journalSource) checkOtherJournals(ctx context.Context, c *client.Client) error {
 	journals, _ := c.Journals(ctx) // after an error, all journals stay in doubt
 	b, err := c.Backup(ctx)
 	inDoubt := map[string][]string{}
 	for prefix, names := range f.elsewhere {
 		for _, name := range names {
-			follows := slices.ContainsFunc(journals, func(j command.Journal) bool { return j.Name == name && j.State == "level" })
+			follows := slices.ContainsFunc(journals, func(j command.Journal) bool { return j.Name == name && j.State == command.JournalCaughtUp })
 			unread := func(l command.Loss) bool { return l.Name == name && l.Last.Revision > f.end && !f.hasRead(l.Last) }
 			if err != nil || !follows || slices.ContainsFunc(b.Unrecovered, unread) {
 				inDoubt[prefix] = append(inDoubt[prefix], name)
@@ -295,13 +292,8 @@ func (f *journalSource) checkOtherJournals(ctx context.Context, c *client.Client
 	if len(inDoubt) == 0 {
 		return nil
 	}
-	hazard := problem.New("connect those journals to this cluster, and run holdfast backup journal recover for them too",
+	return problem.New("connect those journals to this cluster, and run holdfast backup journal recover for them too",
 		"%s", DescribeElsewhere(inDoubt, f.end))
-	if f.opt.Strict {
-		return hazard
-	}
-	f.warn(hazard.Error())
-	return nil
 }
 
 // departureError says that the lost writes continue after a backup's end.

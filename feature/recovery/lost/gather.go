@@ -56,7 +56,7 @@ func (p *Plan) gatherBackup(ctx context.Context) {
 	b := &p.backup
 	var err error
 	reported := slices.ContainsFunc(b.Unrecovered, func(l command.Loss) bool { return l.Name == command.BackupJournal && !p.hasRead(l.Last) })
-	if b.Settings != nil && (reported || b.Journal == nil || b.Journal.State != "level") {
+	if b.Settings != nil && (reported || b.Journal == nil || b.Journal.State != command.JournalCaughtUp) {
 		if err = p.gatherJournal(ctx, command.BackupJournal, b.Settings.To); err != nil {
 			p.warn("cannot read the backup: " + err.Error())
 		}

@@ -107,7 +107,6 @@ func (f *journalSource) readLost(ctx context.Context, r *journal.Reader, fork fo
 	var (
 		kept, latest           backup.SettingValues
 		locks                  *journal.Locks
-		keptLongest            time.Duration
 		keptRequired, required []command.JournalRequirement
 	)
 
@@ -160,12 +159,7 @@ func (f *journalSource) readLost(ctx context.Context, r *journal.Reader, fork fo
 			return nil
 		})
 
-		_, err := r.ReplayLocks(ctx, fork.Point, fork.Span.Last.Revision, locks, func(c *command.Change) error {
-			if c.At.Revision <= fork.Revision {
-				keptLongest = locks.Longest
-			}
-			return collect(c)
-		})
+		_, err := r.ReplayLocks(ctx, fork.Point, fork.Span.Last.Revision, locks, collect)
 		if err != nil {
 			return err
 		}
@@ -193,7 +187,7 @@ func (f *journalSource) readLost(ctx context.Context, r *journal.Reader, fork fo
 	sourceLocks := snapfile.SourceLocks{Elsewhere: r.MetElsewhere(required)}
 	f.elsewhere, f.end = sourceLocks.Under(f.opt.Prefix).Elsewhere, fork.Span.Last.Revision
 	f.locks.Cause += fmt.Sprintf("%d-%.16s ", fork.Revision, fork.Span.Last.Lineage)
-	f.locks.add(locks, fork, keptLongest)
+	f.locks.add(locks, fork.Revision)
 	return slices.Concat(slices.Sorted(maps.Keys(others)), latest.RestrictionsSince(kept), f.required.add(keptRequired, required, f.opt.Prefix)), nil
 }
 

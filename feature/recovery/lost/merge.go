@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/feature/copying/keyplan"
+	"github.com/holdfast-db/holdfast/internal/keyplan"
 )
 
 // The conflicts that arise between sources.
@@ -72,7 +72,7 @@ func (k *Key) sameChange(o *Key) bool {
 }
 
 // isWithin reports whether the change is no later than the end of a timeline. The time tells apart revisions that
-// a rollback has reused.
+// a disk revert has reused.
 func (k *Key) isWithin(i command.Interval) bool {
 	return i.First.Revision <= k.Revision && k.Revision <= i.Last.Revision && !k.at.After(i.Last.Time.Add(time.Second))
 }

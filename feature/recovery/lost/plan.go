@@ -40,8 +40,6 @@ type Options struct {
 	After  uint64
 	// Force overwrites keys that have changed since. Permanent recovers keys that may have been meant to end with a session.
 	Force, Permanent bool
-	// Strict makes it an error if locks cannot be paused, or if another journal may have later writes.
-	Strict bool
 	// Notes, if set, receives notes and warnings for the operator.
 	Notes io.Writer
 }
@@ -112,7 +110,7 @@ func (p *Plan) Compare(ctx context.Context) error {
 	if writes, _ := Count(p.Keys); writes > 0 && slices.ContainsFunc(p.Keys, isOld) {
 		fmt.Fprintln(p.opt.Notes, "note:", unseenWrites)
 	}
-	p.locks.Describe(p.opt.Notes)
+	p.locks.describe(p.opt.Notes)
 	same := p.required.compare(ctx, p.c, p.opt.Notes)
 	for _, j := range p.journals {
 		j.partial = !same
@@ -126,14 +124,14 @@ func (p *Plan) Compare(ctx context.Context) error {
 // Action describes what the operator must accept before Apply. It is empty if there is nothing to change.
 func (p *Plan) Action() string {
 	writes, _ := Count(p.Keys)
-	if writes+len(p.required) == 0 && !p.locks.needPause() {
+	if writes+len(p.required) == 0 && len(p.locks.Names) == 0 {
 		return ""
 	}
 	action := "change " + units.Plural(writes, "key")
 	if len(p.required) > 0 {
 		action += " and require journals"
 	}
-	if p.locks.needPause() {
+	if len(p.locks.Names) > 0 {
 		action += " and pause locks"
 	}
 	return action
@@ -176,7 +174,7 @@ func (p *Plan) Conflicts() error {
 
 func (p *Plan) warn(message string) { fmt.Fprintln(p.opt.Notes, "warning:", phrase.Printable(message)) }
 
-// isRefused reports whether a request can never succeed, because the token may not make it or the node is too old.
+// isRefused reports whether a request can never succeed, for example because the token may not make it.
 func isRefused(err error) bool {
 	e, ok := errors.AsType[*client.Error](err)
 	return ok && e.Status/100 == 4 && e.Status != http.StatusRequestTimeout && e.Status != http.StatusTooManyRequests

@@ -12,9 +12,9 @@ import (
 )
 
 // Dismiss abandons the lost writes of all sources that Gather has found, and ends their warnings. It changes no key,
-// and deletes no file. The holders of lost locks may still be running, so it first extends the pause.
+// and deletes no file. The holders of lost locks may still be running, so it first pauses those locks.
 func (p *Plan) Dismiss(ctx context.Context) error {
-	if err := p.locks.ExtendPause(ctx, p.c, p.opt.Notes, p.opt.Strict); err != nil {
+	if err := p.locks.Withhold(ctx, p.c); err != nil {
 		return err
 	}
 	for _, name := range p.Fenced {

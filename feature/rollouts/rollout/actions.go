@@ -114,7 +114,7 @@ func (d *round) beginRollback(r *record, q Request) ([]*step, error) {
 
 // checkLatest returns an error if a later rollout has replaced r's version at any site, or is about to.
 func (s *state) checkLatest(r *record) error {
-	if r.Retired {
+	if r.Obsolete {
 		return conflict(r, "a deleted rollout has superseded it")
 	}
 	own, err := s.targets(r)

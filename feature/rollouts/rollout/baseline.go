@@ -55,10 +55,8 @@ func (i instance) program() instance {
 func (i instance) sameProgram(other instance) bool { return i.program() == other.program() }
 
 func beforeLast(s, separator string) string {
-	if i := strings.LastIndex(s, separator); i >= 0 {
-		return s[:i]
-	}
-	return s
+	before, _, _ := strings.CutLast(s, separator)
+	return before
 }
 
 // isFailing reports whether a program's last report is a failure, even if it has fallen silent since.

@@ -131,8 +131,8 @@ func TestEngine_NeedsOneSuccessInAFailingFleet(t *testing.T) {
 
 func TestBaseline_TellsARenamedHostFromASecondTill(t *testing.T) {
 	for known, missing := range map[time.Duration]int{30 * time.Second: 0, time.Hour: 1} {
-		old := command.SiteReport{Report: command.Report{Name: "till @a", State: command.SiteSilent}, Age: time.Minute, Known: time.Hour}
-		next := command.SiteReport{Report: command.Report{Name: "till @b", State: command.SiteApplied}, Known: known}
+		old := command.SiteReport{Name: "till @a", State: command.SiteSilent, Age: time.Minute, Known: time.Hour}
+		next := command.SiteReport{Name: "till @b", State: command.SiteApplied, Known: known}
 		b := baseline{Programs: []instance{instanceOf(old), instanceOf(next)}}
 		if got := b.stopped([]command.SiteReport{old, next}); len(got) != missing {
 			t.Errorf("with a second host since %s, %v have stopped", known, got)

@@ -68,7 +68,7 @@ func (d *round) serveNewSites(r *record) ([]*step, error) {
 	if len(sites) == 0 {
 		return d.wait(r, false, "")
 	}
-	if d.held(r) { // a disk rollback may yet come to light
+	if d.held(r) { // a disk revert may yet come to light
 		return d.wait(r, true, heldReason)
 	}
 	undone := 0
@@ -101,7 +101,7 @@ func (s *state) newSites(r *record) (sites []string, err error) {
 // superseded reports whether a later rollout takes the place of r at a site.
 func (s *state) superseded(r *record, site string) (bool, error) {
 	later := s.after(r)
-	if r.Retired || slices.ContainsFunc(later, func(o *record) bool {
+	if r.Obsolete || slices.ContainsFunc(later, func(o *record) bool {
 		return o.current() && o.selects(site, s.labels[site]) && strings.HasPrefix(r.prefix(site), o.prefix(site)) && o.mayWrite(site)
 	}) {
 		return true, nil

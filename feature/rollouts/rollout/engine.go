@@ -33,7 +33,7 @@ const (
 	surveyInterval = time.Second
 	surveyExpiry   = 3 * time.Second
 	// resendTime is how long a new leader lets no rollout advance. It covers the time in which nodes repeat their
-	// reports, and in which they reveal a disk rollback.
+	// reports, and in which they reveal a disk revert.
 	resendTime = 15 * time.Second
 	// maxConflicts is how often a site's write is repeated at once if its keys have changed concurrently.
 	maxConflicts = 5
@@ -45,7 +45,7 @@ const (
 type Cluster interface {
 	View() (command.View, error)
 	Watch(t command.Target) (changed <-chan struct{}, stop func())
-	// LastJump returns the first revision after the last site promotion or disk rollback, or 0.
+	// LastJump returns the first revision after the last site promotion or disk revert, or 0.
 	LastJump() uint64
 	Propose(ctx context.Context, c command.Command) (command.Result, error)
 	// AwaitRequired waits until the journals that c requires have a revision.
@@ -55,8 +55,8 @@ type Cluster interface {
 
 // Survey is the members' knowledge of the sites.
 type Survey struct {
-	// Online holds the sites that are known to be in contact, and Older those with an edge that is too old to report.
-	Online, Older map[string]bool
+	// Online holds the sites that are known to be in contact.
+	Online map[string]bool
 }
 
 // Reports holds the reports that the leader has received.
@@ -191,7 +191,7 @@ func (e *Engine) newRound() (*round, error) {
 	s.schemas = s.schemas.Remembering() // all sites get the same values
 	reports := func(site string) []command.SiteReport { return e.reports.OfAt(v, site) }
 	last := e.surveyed.Load()
-	return &round{state: s, now: time.Now(), reports: reports, online: last.Online, older: last.Older, fresh: time.Since(last.at) < surveyExpiry}, nil
+	return &round{state: s, now: time.Now(), reports: reports, online: last.Online, fresh: time.Since(last.at) < surveyExpiry}, nil
 }
 
 // withRound calls fn with a new round, which has the fleet if there are any rollouts. The caller must hold e.mu.

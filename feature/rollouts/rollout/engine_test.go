@@ -346,7 +346,7 @@ func TestEngine_ReportsLateFailuresAndKeepsAFailingVersionFromNewSites(t *testin
 func TestEngine_PausesAtASchemaThatIsSetAfterItsStart(t *testing.T) {
 	withFleet(t, 2, func(f *fleet) {
 		f.start(spec("r", "1"))
-		s := command.Schema{Prefix: "shops/", SchemaRules: command.SchemaRules{Format: "toml"}}
+		s := command.Schema{Prefix: "shops/", Format: "toml"}
 		f.commit(&command.SettingPut{Name: s.SettingName(), Value: bytesutil.MustJSON(s.SchemaRules)})
 		f.apply("s1")
 		f.wantState("r", command.RolloutPaused, "shops/s2/a")

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/feature/copying/keyplan"
+	"github.com/holdfast-db/holdfast/internal/keyplan"
 )
 
 const (
@@ -29,7 +29,6 @@ type round struct {
 	// set if it is recent.
 	online map[string]bool
 	fresh  bool
-	older  map[string]bool      // see Survey
 	memory map[string]*progress // by the rollout's ID
 }
 
@@ -213,8 +212,6 @@ func (d *round) assess(r *record, site string) (v verdict, err error) {
 		v = verdict{state: command.SiteOffline}
 	case p.modified:
 		v = verdict{state: command.SiteSilent, reason: "its keys have been changed and differ from the version, so its reports do not count"}
-	case d.older[site]:
-		v = verdict{state: command.SiteSilent, caveat: tooOld, reason: "it has an edge that is too old to report, and needs an upgrade"}
 	default:
 		v, err = d.weighReports(r, site, p)
 	}

@@ -30,12 +30,12 @@ type fleet struct {
 	stop    func()
 	changed wake.Signal
 
-	mu            wake.Mutex // guards the fields below
-	index         uint64
-	surveys       int
-	online, older map[string]bool
-	reports       map[string][]command.SiteReport
-	unjournaled   error
+	mu          wake.Mutex // guards the fields below
+	index       uint64
+	surveys     int
+	online      map[string]bool
+	reports     map[string][]command.SiteReport
+	unjournaled error
 }
 
 func withFleet(t *testing.T, sites int, test func(f *fleet)) {
@@ -82,7 +82,7 @@ func (f *fleet) AwaitRequired(context.Context, command.Command, uint64) (err err
 }
 
 func (f *fleet) Survey(context.Context) (s Survey, _ error) {
-	f.locked(func() { s, f.surveys = Survey{maps.Clone(f.online), maps.Clone(f.older)}, f.surveys+1 })
+	f.locked(func() { s, f.surveys = Survey{maps.Clone(f.online)}, f.surveys+1 })
 	return s, nil
 }
 
@@ -141,7 +141,7 @@ func (f *fleet) applied(prefix string) command.SiteReport {
 	defer v.Close()
 	index, err := v.PrefixRevision(prefix)
 	f.must(err)
-	return command.SiteReport{Prefix: prefix, Report: command.Report{Index: index, State: command.SiteApplied}}
+	return command.SiteReport{Prefix: prefix, Index: index, State: command.SiteApplied}
 }
 
 // apply reports a success at the sites, and lets a little more than the bake time pass.

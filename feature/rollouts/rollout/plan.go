@@ -150,10 +150,11 @@ func (s *state) plan(q Request) (*plan, error) {
 	}
 	spec.MinReports = cmp.Or(spec.MinReports, defaultMinReports)
 
-	p := &plan{changes: map[string]command.RolloutTarget{}, previous: map[string]bool{}, record: record{
-		Rollout:  command.Rollout{RolloutSpec: spec, State: command.RolloutPlanned, Index: s.view.Revision(), Wave: 1},
+	p := &plan{
+		changes: map[string]command.RolloutTarget{}, previous: map[string]bool{},
+		RolloutSpec: spec, State: command.RolloutPlanned, Index: s.view.Revision(), Wave: 1,
 		Recovery: s.recovery, sites: map[string]siteRecord{},
-	}}
+	}
 	if err := s.limit(&p.record, q); err != nil {
 		return nil, err
 	}
@@ -161,7 +162,7 @@ func (s *state) plan(q Request) (*plan, error) {
 	if err := s.checkSelection(&p.record); err != nil {
 		return nil, obstacleError{err}
 	}
-	if err := cmp.Or(s.checkPins(&p.record), s.checkConflicts(&p.record)); err != nil {
+	if err := s.checkConflicts(&p.record); err != nil {
 		return nil, err
 	}
 
@@ -197,20 +198,6 @@ func (s *state) plan(q Request) (*plan, error) {
 		p.Hazards = append(p.Hazards, "the source may be incomplete, because it has less than half as many keys as the target at "+p.shrunk.String())
 	}
 	return p, nil
-}
-
-// checkCanReport returns an obstacle if the new rollout r selects a site with an edge that is too old to report.
-func (d *round) checkCanReport(r *record) error {
-	var older sample
-	for _, site := range d.unwritten(r) {
-		if d.older[site] {
-			older.add(site)
-		}
-	}
-	if older.count == 0 {
-		return nil
-	}
-	return obstaclef(caveatFormats[tooOld]+"; upgrade them, or leave their sites out of --sites (Sites in the API)", &older)
 }
 
 // missesPrograms reports whether no site of p has keys in its target or reports on it, although some report on other prefixes.

@@ -52,8 +52,8 @@ type record struct {
 	Overwrite bool   `json:",omitempty"`
 	// Discarding is set if the plan had any Discards.
 	Discarding bool `json:",omitempty"`
-	// Retired is set if the rollout that has superseded this one was deleted.
-	Retired bool `json:",omitempty"`
+	// Obsolete is set if the rollout that has superseded this one was deleted.
+	Obsolete bool `json:"Retired,omitempty"`
 
 	revision uint64
 	sites    map[string]siteRecord // nil before state.loadSites
@@ -88,7 +88,7 @@ func (r *record) selects(site string, labels command.Labels) bool {
 func (r *record) advancing() bool { return !r.State.Over() && r.State != command.RolloutRollingBack }
 
 // current reports whether new sites may get the rollout's version.
-func (r *record) current() bool { return r.State == command.RolloutComplete && !r.Retired }
+func (r *record) current() bool { return r.State == command.RolloutComplete && !r.Obsolete }
 
 func (r *record) put() command.SettingChange {
 	return command.SettingChange{Name: settingsOfRecords + r.ID, Value: bytesutil.MustJSON(r)}
@@ -103,7 +103,7 @@ func (r *record) putSite(site string, rec siteRecord) command.SettingChange {
 // state is the replicated input of a decision. It is valid until its view is closed.
 type state struct {
 	view command.View
-	// recovery is the first revision after the last restore, site promotion or disk rollback.
+	// recovery is the first revision after the last restore, site promotion or disk revert.
 	recovery uint64
 	rollouts []*record // oldest first
 	versions map[string]version
@@ -236,9 +236,9 @@ type step struct {
 
 // newStep returns a step that fails unless r is still stored as it was read.
 func (s *state) newStep(r *record, changes ...command.SettingChange) *step {
-	return &step{rollout: r, RolloutStep: command.RolloutStep{
-		Planned: s.view.Revision(), Record: settingsOfRecords + r.ID, Index: r.revision, Settings: command.SettingsChange{Changes: changes},
-	}}
+	return &step{
+		rollout: r, Planned: s.view.Revision(), Record: settingsOfRecords + r.ID, Index: r.revision, Settings: command.SettingsChange{Changes: changes},
+	}
 }
 
 // update returns the step that stores next, a changed copy of a record, together with other changes.

@@ -167,9 +167,6 @@ func (e *Engine) plan(ctx context.Context, q Request) (p *plan, status command.R
 	if p, err = d.plan(q); err != nil {
 		return nil, status, err
 	}
-	if err := d.checkCanReport(&p.record); err != nil {
-		return nil, status, err
-	}
 	d.memory, p.Keyless = map[string]*progress{p.ID: {}}, d.findKeyless(&p.record)
 	status, err = d.status(&p.record)
 	if d.missesPrograms(p) {

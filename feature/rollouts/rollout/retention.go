@@ -73,7 +73,7 @@ func (s *state) forget(gone []*record, keep string) (changes []command.SettingCh
 	return changes, err
 }
 
-// remove deletes a rollout that is over. It retires those that it has replaced at all sites, so that new
+// remove deletes a rollout that is over. Those that it has replaced at all sites become obsolete, so that new
 // sites do not get an outdated version.
 func (s *state) remove(r *record) ([]*step, error) {
 	if !r.State.Over() {
@@ -88,7 +88,7 @@ func (s *state) remove(r *record) ([]*step, error) {
 		stillNeeds := func(site string) bool { return o.selects(site, s.labels[site]) && !r.selects(site, s.labels[site]) }
 		precedes := r.current() && o.current() && o.Order < r.Order && strings.HasPrefix(o.To, r.To)
 		if precedes && !slices.ContainsFunc(sites, stillNeeds) && r.maySupersede(o) && !s.pinned(o) {
-			o.Retired = true
+			o.Obsolete = true
 			changes = append(changes, o.put())
 		}
 	}

@@ -7,23 +7,6 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-func TestEngine_NamesSitesThatAreTooOldToReport(t *testing.T) {
-	withFleet(t, 2, func(f *fleet) {
-		f.locked(func() { f.older = map[string]bool{"s2": true} })
-		for _, action := range []command.RolloutAction{Plan, Start} {
-			f.wantError(f.serve(Request{Action: action, Spec: spec("r", "1")}), `"s2" are too old`)
-		}
-		s := spec("r", "1")
-		s.Sites = []string{"s1"}
-		f.start(s)
-		f.locked(func() { f.older["s1"] = true })
-		f.apply()
-		f.wantState("r", command.RolloutRunning, "s1: it has an edge that is too old")
-		f.must(f.act("r", command.RolloutApprove, true))
-		f.wantState("r", command.RolloutComplete, `"s1" are too old`)
-	})
-}
-
 func TestEngine_DoesNotExcuseASiteThatVanishesWithTheVersion(t *testing.T) {
 	for _, c := range []struct {
 		sites, percent int

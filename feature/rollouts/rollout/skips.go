@@ -39,21 +39,6 @@ func (s *state) pinned(r *record) bool {
 	return false
 }
 
-// checkPins returns an error if the new rollout r skips a pinned site that an older member would write as the leader.
-func (s *state) checkPins(r *record) error {
-	members, err := s.view.Members()
-	if err != nil || !slices.ContainsFunc(members, func(m command.Member) bool { return m.Level < command.LevelRolloutTolerance }) {
-		return err
-	}
-	for _, site := range s.lacking(r) {
-		if pin := s.labels[site][command.PinLabel]; pin != "" && pin != r.ID {
-			return command.ErrCommandLevel.With("site %s is pinned, which requires protocol version %d on all members; finish the upgrade, or leave the site out of --sites (Sites in the API)",
-				site, command.LevelRolloutTolerance)
-		}
-	}
-	return nil
-}
-
 // takesPart reports whether a written site still has its place in its wave.
 func (s *state) takesPart(r *record, site string) bool {
 	return !s.removed(site) && s.skipReason(r, site) == ""

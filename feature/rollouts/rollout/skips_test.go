@@ -1,7 +1,6 @@
 package rollout
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -162,34 +161,5 @@ func TestEngine_KeepsARolloutWhileAPinNamesIt(t *testing.T) {
 		f.must(f.act(fmt.Sprint("r", keptRollouts), Delete, false))
 		f.must(f.act("fix", command.RolloutRollBack, false))
 		f.wantKeys(fmt.Sprint("s1/a=0 s2/a=", keptRollouts+1))
-	})
-}
-
-// viewAtLevel shows a cluster with one member, which has the given protocol version.
-type viewAtLevel struct {
-	command.View
-	level uint32
-}
-
-func (v viewAtLevel) Members() ([]command.Member, error) {
-	return []command.Member{{Level: v.level}}, nil
-}
-
-func TestPlan_RefusesAPinThatAnOlderLeaderWouldIgnore(t *testing.T) {
-	withFleet(t, 2, func(f *fleet) {
-		check := func(level uint32, want error) {
-			d, err := f.engine.newRound()
-			f.must(err)
-			defer d.view.Close()
-			f.must(d.readFleet())
-			d.view = viewAtLevel{d.view, level}
-			if _, err := d.plan(Request{Spec: spec("r", "1")}); !errors.Is(err, want) {
-				f.t.Errorf("at level %d: got %v, want %v", level, err, want)
-			}
-		}
-		check(command.LevelFleets, nil)
-		f.pin("s1", "fix")
-		check(command.LevelFleets, command.ErrCommandLevel)
-		check(command.LevelRolloutTolerance, nil)
 	})
 }

@@ -32,7 +32,6 @@ const (
 	unwatched caveat = iota + 1
 	partlyTested
 	alreadyFailing
-	tooOld
 	vanished
 	unverifiable
 	unconfirmed
@@ -44,7 +43,6 @@ var caveatFormats = [...]string{
 	unwatched:      "health was not watched at %s, where a program reports only when it is run",
 	partlyTested:   "the version was only partly tested at %s (a program has not run, or none reports on a changed key)",
 	alreadyFailing: "already failing before this version, which is excused if another site is healthy with it: %s",
-	tooOld:         "edges at %s are too old to report, so a failure there would go unseen",
 	vanished:       "%s went offline after getting the version, which may be the cause",
 	unverifiable:   "the rollback cannot be verified at %s (offline, or with a program that is not running or does not report)",
 	unconfirmed:    "the rollback is not yet confirmed at %s",

@@ -73,7 +73,7 @@ func TestEngine_ReplacesARemovedCanary(t *testing.T) {
 	})
 }
 
-func TestRollback_LeavesARetiredSiteEmpty(t *testing.T) {
+func TestRollback_LeavesARemovedSiteEmpty(t *testing.T) {
 	withFleet(t, 2, func(f *fleet) {
 		f.start(spec("r", "2"))
 		f.commit(&command.SettingsChange{Changes: []command.SettingChange{{Name: command.SettingsOfSiteLabels + "s2", Delete: true}}})
@@ -81,7 +81,7 @@ func TestRollback_LeavesARetiredSiteEmpty(t *testing.T) {
 		f.fail("s1")
 		f.wantKeys("s1/a=0")
 		if r := f.wantState("r", command.RolloutRolledBack, ""); strings.Contains(r.Reason, "s2") {
-			f.t.Errorf("the rollback names the retired site: %s", r.Reason)
+			f.t.Errorf("the rollback names the removed site: %s", r.Reason)
 		}
 	})
 }

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/feature/copying/keyplan"
+	"github.com/holdfast-db/holdfast/internal/keyplan"
 )
 
 // obstacleError is a reason why a site cannot be written until an operator acts.
@@ -196,7 +196,7 @@ func (s *state) restore(r *record, site string) (*step, error) {
 		return nil, err
 	}
 
-	if len(have) == 0 && s.removed(site) { // the keys of a retired site stay deleted
+	if len(have) == 0 && s.removed(site) { // the keys of a removed site stay deleted
 		previous = nil
 	}
 	var ops []command.TxnOp

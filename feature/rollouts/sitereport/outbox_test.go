@@ -17,7 +17,7 @@ func TestOutbox_RecognizesAScheduledProgram(t *testing.T) {
 	}{{100, 1, false}, {110, 1, true}, {111, 2, true}, {139, 0, true}, {141, 0, false}, {1111, 2, false}, {2111, 2, true}} {
 		now = step.minute * time.Minute
 		if step.index > 0 {
-			if _, _, err := o.store(Entry{Report: command.Report{Index: step.index, State: command.SiteApplied}}, 0); err != nil {
+			if _, _, err := o.store(Entry{Index: step.index, State: command.SiteApplied}, 0); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -29,7 +29,7 @@ func (history) Given(revision uint64) error {
 }
 
 func entry(name int, state command.SiteState, index uint64) Entry {
-	e := Entry{Report: command.Report{Name: strconv.Itoa(name), State: state, Index: index}, Revision: index}
+	e := Entry{Name: strconv.Itoa(name), State: state, Index: index, Revision: index}
 	if state == command.SiteFailed {
 		e.FailedIndex = index
 	}

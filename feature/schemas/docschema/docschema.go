@@ -1,5 +1,5 @@
 // Package docschema validates the keys under a prefix as one document, for the schemas of that format. It runs
-// in the client, because a document may take several transactions, and need not be valid between them.
+// in the client, because other writes may change a document key by key, and it need not be valid between them.
 package docschema
 
 import (

@@ -57,24 +57,27 @@ func (e *extent) add(value any, pointerBytes int) {
 	}
 }
 
-// checkSize applies the limits to a JSON Schema, and reports whether it exceeds those of protocol version 8.
-func checkSize(text []byte, document any) (extended bool, _ error) {
+// Protocol version 8 had only these limits, so a stored schema within them always loads.
+const version8Bytes, version8Elements = 64 << 10, 5000
+
+// checkSize applies the limits to a JSON Schema.
+func checkSize(text []byte, document any) error {
 	var compact bytes.Buffer
 	if err := json.Compact(&compact, text); err != nil {
-		return false, err
+		return err
 	}
 	size := compact.Len() - 5*bytes.Count(text, []byte(`\u`)) // an escape counts once, because encoders add them
 	var e extent
 	e.add(document, 0)
 	switch {
 	case size <= version8Bytes && e.elements <= version8Elements:
-		return false, nil
+		return nil
 	case size > maxSchemaBytes:
-		return true, fmt.Errorf("the JSON Schema is larger than %d KiB", maxSchemaBytes>>10)
+		return fmt.Errorf("the JSON Schema is larger than %d KiB", maxSchemaBytes>>10)
 	case e.subschemas > maxSubschemas || e.pointerBytes > maxPointerBytes:
-		return true, errors.New("the JSON Schema has too many subschemas, or their paths are too long; share them with $ref")
+		return errors.New("the JSON Schema has too many subschemas, or their paths are too long; share them with $ref")
 	}
-	return true, nil
+	return nil
 }
 
 func (r *rules) compileJSONSchema(text []byte) error {
@@ -82,8 +85,7 @@ func (r *rules) compileJSONSchema(text []byte) error {
 	if err != nil {
 		return err
 	}
-	large, err := checkSize(text, document)
-	if err != nil {
+	if err := checkSize(text, document); err != nil {
 		return err
 	}
 	c := jsonschema.NewCompiler()
@@ -114,7 +116,7 @@ func (r *rules) compileJSONSchema(text []byte) error {
 	if steps := budget(maxSteps); !steps.spendOn(s, nil, 0) {
 		return errors.New("the references of the JSON Schema form a cycle, or expand too far")
 	}
-	r.schema, r.counter, r.extended = s, rangeOf(s, document), r.extended || large || patterns.extended()
+	r.schema, r.counter = s, rangeOf(s, document)
 	return nil
 }
 
@@ -124,7 +126,7 @@ func (r *rules) adapt(s *jsonschema.Schema) error {
 		return errors.New("the JSON Schema uses $dynamicRef or $recursiveRef, which are not supported")
 	}
 	if s.Format != nil && s.Format.Name == "regex" {
-		s.Format, r.extended = nil, true
+		s.Format = nil
 	}
 	if s.UniqueItems {
 		s.Extensions, s.UniqueItems = append(s.Extensions, uniqueItems{}), false

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -20,7 +21,8 @@ func parseJSON(text []byte, l *limits) ([]any, *command.Violation) {
 		v = invalidJSON()
 	}
 	if e, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(text, new(json.RawMessage))); ok {
-		return nil, violation(position(text, int(e.Offset)-1), "invalid JSON: %v", e)
+		_, size := utf8.DecodeLastRune(text[:e.Offset]) // the offset is after the wrong character
+		return nil, violation(position(text, int(e.Offset)-size), "invalid JSON: %v", e)
 	}
 	v.Place = position(text, r.at-1)
 	return nil, v

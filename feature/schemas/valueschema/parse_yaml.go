@@ -5,7 +5,7 @@ import (
 	"cmp"
 	"regexp"
 
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/yamltext"
@@ -35,7 +35,7 @@ func parseYAML(text []byte, l *limits) (documents []any, _ *command.Violation) {
 			return nil, violation(lineAndColumn(err.Line, err.Column), "invalid YAML: %s", err.Reason)
 		}
 		for _, root := range document.Content {
-			if v := checkYAML(root, map[*yaml.Node]bool{}); v != nil {
+			if v := checkYAML(root); v != nil {
 				return nil, v
 			}
 			value, v := fromYAML(root, l, 0)
@@ -53,19 +53,13 @@ func parseYAML(text []byte, l *limits) (documents []any, _ *command.Violation) {
 	return documents, nil
 }
 
-// checkYAML finds the invalid aliases and tags that the library accepts. It collects the document's anchors in anchored.
-func checkYAML(n *yaml.Node, anchored map[*yaml.Node]bool) *command.Violation {
-	if n.Anchor != "" {
-		anchored[n] = true
-	}
-	if n.Alias != nil && !anchored[n.Alias] {
-		return violation(lineAndColumn(n.Line, n.Column), "the alias refers to an anchor in another document")
-	}
+// checkYAML finds the invalid tags that the library accepts.
+func checkYAML(n *yaml.Node) *command.Violation {
 	if kind, ok := kindOfTag[n.Tag]; ok && kind != n.Kind {
 		return violation(lineAndColumn(n.Line, n.Column), "the value is not a valid %s", n.Tag)
 	}
 	for _, child := range n.Content {
-		if v := checkYAML(child, anchored); v != nil {
+		if v := checkYAML(child); v != nil {
 			return v
 		}
 	}
@@ -96,6 +90,9 @@ func fromYAML(n *yaml.Node, l *limits, depth int) (value any, v *command.Violati
 }
 
 func fromYAMLScalar(n *yaml.Node) (value any, _ *command.Violation) {
+	if n.Tag == "!!merge" { // The library would decode << as null.
+		return n.Value, nil
+	}
 	if n.Decode(&value) != nil {
 		return nil, violation("", "the value is not a valid %s", n.ShortTag())
 	}

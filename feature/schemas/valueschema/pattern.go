@@ -25,18 +25,14 @@ const (
 
 // patternSet compiles the patterns of one JSON Schema.
 type patternSet struct {
-	compiled  map[string]jsonschema.Regexp
-	size      int // of the distinct patterns
-	requested int // the size with repetitions, which protocol version 8 limits
+	compiled map[string]jsonschema.Regexp
+	size     int // of the distinct patterns
 }
 
 // compile implements jsonschema.RegexpEngine.
 func (ps *patternSet) compile(text string) (_ jsonschema.Regexp, err error) {
 	if ps.compiled[text] == nil {
 		err = ps.add(text)
-	}
-	if p, ok := ps.compiled[text].(*pattern); ok {
-		ps.requested += p.size
 	}
 	return ps.compiled[text], err
 }

@@ -16,11 +16,10 @@ import (
 
 // rules is a compiled schema. A nil parse, schema or names requires nothing.
 type rules struct {
-	parse    parser
-	schema   *jsonschema.Schema
-	names    *pattern
-	counter  *counterRange // nil unless the valid integers are known to form a range
-	extended bool          // see Set.Level
+	parse   parser
+	schema  *jsonschema.Schema
+	names   *pattern
+	counter *counterRange // nil unless the valid integers are known to form a range
 }
 
 func compile(s command.Schema) (r *rules, err error) {
@@ -28,7 +27,6 @@ func compile(s command.Schema) (r *rules, err error) {
 		return nil, err
 	}
 	r = &rules{parse: parsers[s.Format], counter: &counterRange{math.MinInt64, math.MaxInt64}}
-	r.extended = s.Format == DocumentFormat || len(s.KeyPattern) > version8Pattern
 	if s.Format == DocumentFormat {
 		if len(s.JSONSchema) == 0 || s.Match+s.KeyPattern != "" || (s.Prefix != "" && !strings.HasSuffix(s.Prefix, "/")) {
 			return nil, errors.New("the format document needs a JSON Schema and a prefix that ends with a slash, and takes no glob or key pattern")
@@ -43,7 +41,6 @@ func compile(s command.Schema) (r *rules, err error) {
 			return nil, fmt.Errorf("the key pattern is not a usable regular expression: %w", err)
 		}
 		r.names.Longest()
-		r.extended = r.extended || r.names.size > version8PatternSize
 	}
 	if len(s.JSONSchema) > 0 {
 		if err := r.compileJSONSchema(s.JSONSchema); err != nil {

@@ -16,7 +16,7 @@ import (
 )
 
 func compiled(format, schema string) (*Set, error) {
-	return new(Cache).Compile(command.Schema{SchemaRules: command.SchemaRules{Format: format, JSONSchema: []byte(schema)}})
+	return new(Cache).Compile(command.Schema{Format: format, JSONSchema: []byte(schema)})
 }
 
 // expect checks that err contains want, or is nil if want is empty.
@@ -72,8 +72,8 @@ func TestValidate_Values(t *testing.T) {
 		{"yaml", "", aliases, "elements"},
 		{"yaml", "", "%TAG !e! tag:example.com,2000:\n---\n[!e!a 1, !Ref [b], !!set {c}, !!seq [], <<]", ""},
 		{"yaml", "", "%TAG !e! " + strings.Repeat("x", 1000) + "\n---\n[!e!a 1, !e!a 2]", "%TAG"},
-		{"yaml", "", "a: &a 1\n---\nb: *a", "another document"},
-		{"yaml", "", "a: &a 1\n---\n*a : b", "another document"},
+		{"yaml", "", "a: &a 1\n---\nb: *a", "unknown anchor"},
+		{"yaml", "", "a: &a 1\n---\n*a : b", "unknown anchor"},
 		{"yaml", "", "a: &a 1\n---\nb: &a 2\nc: *a", ""},
 		{"yaml", "", "1: a\n0x1: b", "duplicate"},
 		{"yaml", "", "true: a\nTrue: b", "duplicate"},
@@ -201,19 +201,19 @@ func TestValidate_DoesNotWaitForABusyNeighbor(t *testing.T) {
 	expect(t, "another token", set.Validate(token, busy.Prefix, []byte("1")), "")
 }
 
-func TestLevel_RisesOnlyForWhatVersion8CannotLoad(t *testing.T) {
+func TestCompile_AcceptsLargeSchemasAndECMAScriptPatterns(t *testing.T) {
 	var large strings.Builder
 	for i := 0; large.Len() < 511<<10; i++ {
 		fmt.Fprintf(&large, `"p%d":{"type":"string","pattern":"^[a-z]{1,63}$"},`, i)
 	}
-	for schema, want := range map[string]uint32{
-		`{"pattern":"^a+$"}`: 8, `{"pattern":"(?=a)"}`: 9, `{"format":"regex"}`: 9,
-		`{"enum":[` + strings.Repeat("1,", 5000) + `1]}`:                     9,
-		`{"allOf":[` + strings.Repeat(`{"pattern":"a{1000}"},`, 20) + `{}]}`: 9,
-		`{"properties":{` + large.String() + `"z":{}}}`:                      9,
+	for _, schema := range []string{
+		`{"pattern":"^a+$"}`, `{"pattern":"(?=a)"}`, `{"format":"regex"}`,
+		`{"enum":[` + strings.Repeat("1,", 5000) + `1]}`,
+		`{"allOf":[` + strings.Repeat(`{"pattern":"a{1000}"},`, 20) + `{}]}`,
+		`{"properties":{` + large.String() + `"z":{}}}`,
 	} {
-		if set, err := compiled("json", schema); err != nil || set.Level() != want {
-			t.Errorf("%.60s: want level %d; error: %v", schema, want, err)
+		if _, err := compiled("json", schema); err != nil {
+			t.Errorf("%.60s: %v", schema, err)
 		}
 	}
 }

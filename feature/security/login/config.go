@@ -15,6 +15,7 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"net/url"
 	"regexp"
@@ -68,12 +69,12 @@ var algorithms = []string{"RS256", "RS384", "RS512", "ES256", "ES384", "ES512", 
 
 var mappedName = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_]*$`)
 
-// ParseConfig decodes and validates a configuration. It rejects unknown fields.
+// ParseConfig decodes and validates a configuration. It rejects unknown fields, unless they are empty.
 func ParseConfig(raw []byte) (*Config, error) {
 	if len(raw) == 0 {
 		return nil, errors.New("it is missing")
 	}
-	raw, err := withoutOIDCFields(raw)
+	raw, err := withoutEmptyFields(raw)
 	if err != nil {
 		return nil, err
 	}
@@ -90,22 +91,22 @@ func ParseConfig(raw []byte) (*Config, error) {
 	return c, nil
 }
 
-// oidcFields belong to Consul's type oidc, which logs in through a browser. Consul's Go client sends
-// them, with empty values, for type jwt too.
-var oidcFields = []string{
-	"OIDCClientID", "OIDCClientSecret", "OIDCClientAssertion", "OIDCClientUsePKCE", "OIDCScopes", "OIDCACRValues", "AllowedRedirectURIs", "VerboseOIDCLogging",
-}
+// oidcFields matches the fields of Consul's type oidc, which logs in through a browser.
+var oidcFields = regexp.MustCompile(`^(OIDC(Client|Scopes|ACRValues|.*Logout)|AllowedRedirectURIs|VerboseOIDCLogging)`)
 
-func withoutOIDCFields(raw []byte) ([]byte, error) {
+// withoutEmptyFields removes the fields that set nothing. Consul's Go client sends all fields that its version knows,
+// including those of type oidc.
+func withoutEmptyFields(raw []byte) ([]byte, error) {
 	var fields map[string]json.RawMessage
 	if json.Unmarshal(raw, &fields) != nil {
 		return nil, errors.New("it is not a JSON object")
 	}
-	for _, name := range oidcFields {
-		if !slices.Contains([]string{"", "null", `""`, "[]", "false"}, string(fields[name])) {
+	for _, name := range slices.Sorted(maps.Keys(fields)) {
+		if slices.Contains([]string{"null", `""`, "[]", "false"}, string(fields[name])) {
+			delete(fields, name)
+		} else if oidcFields.MatchString(name) {
 			return nil, fmt.Errorf("%s applies only to auth methods of type oidc, which are not supported", name)
 		}
-		delete(fields, name)
 	}
 	return json.Marshal(fields)
 }

@@ -159,6 +159,7 @@ func TestParseConfig_RejectsUnsafeSettings(t *testing.T) {
 		valid + `, "BoundAudience": "a"`:               "unknown field",
 		valid + `, "JWTSupportedAlgs": ["HS256"]`:      "not one of",
 		valid + `, "OIDCClientID": "a"`:                "only to",
+		valid + `, "OIDCLogoutURL": "a"`:               "only to",
 		valid + `, "ClockSkewLeeway": "2h"`:            "at most",
 		valid + `, "ClaimMappings": {"a": "x.y"}`:      "cannot map",
 		valid + `, "ClaimMappings": {"a":"x","b":"x"}`: "two claims",

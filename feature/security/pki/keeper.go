@@ -41,6 +41,8 @@ type Config struct {
 	// Secret, or the file SecretFile, holds the cluster secrets, one per line. The CAs of all
 	// secrets are trusted, and the first one signs.
 	Secret, SecretFile string
+	// NextSecretFile, if set, returns the file that has replaced SecretFile, or "" if none has.
+	NextSecretFile func() string
 	// Lifetime is the validity period of the certificates that this node issues. If it is 0, the
 	// constant Lifetime applies.
 	Lifetime time.Duration
@@ -79,6 +81,14 @@ type Config struct {
 	Rejected func(name, site string, err error)
 
 	Log hclog.Logger
+}
+
+// secretFile returns the file that now holds the cluster secrets, or "" if they come from elsewhere.
+func (c *Config) secretFile() string {
+	if c.NextSecretFile == nil {
+		return c.SecretFile
+	}
+	return cmp.Or(c.NextSecretFile(), c.SecretFile)
 }
 
 // role returns the role to put in the node's certificate.
@@ -253,7 +263,7 @@ func (k *Keeper) diagnose(renewal error) (warning, problem string) {
 		return "the node certificate is not valid, so other nodes and HTTPS clients reject it", problem
 	case errors.Is(renewal, errNotSaved):
 		return "the new node certificate is in use, but is not on the disk", renewal.Error()
-	case errors.Is(renewal, errRetiredSecret):
+	case errors.Is(renewal, errBannedSecret):
 		return "refusing to trust a retired cluster secret", renewal.Error()
 	case errors.Is(renewal, errUnconfirmedSecret):
 		return "the cluster secret may be wrong", renewal.Error()
@@ -338,7 +348,7 @@ func (k *Keeper) verify(cs tls.ConnectionState) error {
 		k.stranded.Delete(name.Node)
 	}
 	if s, ok := k.source.(*secretSource); ok && name.Role == command.RoleVoter {
-		s.retired.noteVoter(caOrderOf(cs.PeerCertificates), c)
+		s.banned.noteVoter(caOrderOf(cs.PeerCertificates), c)
 		if name.Site != k.cfg.Site { // the hosts of one site may all have got the same wrong file
 			s.fallback.confirmed.Store(c)
 		}

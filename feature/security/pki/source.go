@@ -46,18 +46,18 @@ type secretSource struct {
 	cfg         *Config
 	authorities atomic.Pointer[Authorities]
 	have        *Credentials
-	retired     retiredCAs
-	ignored     error // set if have omits a retired secret
+	banned      bannedCAs
+	ignored     error // set if have omits a banned secret
 	fallback    secretFallback
 }
 
 func (s *secretSource) load(_ context.Context, now time.Time, _ bool) (*Credentials, error) {
-	_ = s.retired.update(s.cfg, s.have) // The second update reports a failure.
+	_ = s.banned.update(s.cfg, s.have) // The second update reports a failure.
 	text := []byte(s.cfg.Secret)
 	var have *Credentials
 	var err error
 	if s.cfg.SecretFile != "" {
-		text, err = os.ReadFile(s.cfg.SecretFile)
+		text, err = os.ReadFile(s.cfg.secretFile())
 	}
 	if err == nil {
 		have, err = s.issue(text, now)
@@ -65,25 +65,25 @@ func (s *secretSource) load(_ context.Context, now time.Time, _ bool) (*Credenti
 	if last := s.cfg.Last.Load(); err != nil && last != nil {
 		have, _ = s.issue(last.secrets, now) // Keep using the previous secrets.
 	}
-	return have, cmp.Or(err, s.ignored, s.retired.update(s.cfg, have), s.fallback.update(s.cfg, have, s.authorities.Load(), now))
+	return have, cmp.Or(err, s.ignored, s.banned.update(s.cfg, have), s.fallback.update(s.cfg, have, s.authorities.Load(), now))
 }
 
 // issue returns credentials for the secrets in text. It reuses the current credentials if the
 // secrets are unchanged and no renewal is due.
 func (s *secretSource) issue(text []byte, now time.Time) (*Credentials, error) {
 	fresh := s.have != nil && now.Before(s.have.renewAt()) && now.After(startOf(s.have.Certificate.Leaf))
-	if fresh && bytes.Equal(text, s.have.secrets) && !slices.ContainsFunc(s.have.Authorities, s.retired.has) {
+	if fresh && bytes.Equal(text, s.have.secrets) && !slices.ContainsFunc(s.have.Authorities, s.banned.has) {
 		return s.have, nil
 	}
 
 	authorities, err := ParseSecrets(text)
 	if err != nil {
 		if s.cfg.SecretFile != "" {
-			err = fmt.Errorf("%s: %w", s.cfg.SecretFile, err)
+			err = fmt.Errorf("%s: %w", s.cfg.secretFile(), err)
 		}
 		return nil, err
 	}
-	authorities, ignored := s.retired.filter(authorities)
+	authorities, ignored := s.banned.filter(authorities)
 	if len(authorities) == 0 {
 		return nil, ignored
 	}

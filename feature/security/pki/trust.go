@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/holdfast-db/holdfast/internal/tlsfiles"
 )
 
 // Trust is a set of trusted CAs and their certificate revocation lists. It is immutable.
@@ -26,32 +28,9 @@ func newTrust(authorities []*x509.Certificate) *Trust {
 	return t
 }
 
-// checkPEM fails if a bundle has a truncated or malformed block. pem.Decode skips such a block, and skipping a
-// revocation list would make revoked certificates valid again.
-func checkPEM(bundle []byte) error {
-	const begin, end = "-----BEGIN", "-----END"
-	var blocks, begins, ends int
-	for block, rest := pem.Decode(bundle); block != nil; block, rest = pem.Decode(rest) {
-		blocks++
-	}
-	for line := range bytes.Lines(bundle) {
-		if !bytes.HasPrefix(bytes.TrimSpace(line), []byte("#")) {
-			begins += bytes.Count(line, []byte(begin))
-			ends += bytes.Count(line, []byte(end))
-		}
-	}
-	if last := bundle[bytes.LastIndexByte(bundle, '\n')+1:]; len(last) > 0 && len(last) < len(begin) && bytes.HasPrefix([]byte(begin), last) {
-		begins++
-	}
-	if found := max(begins, ends); found > blocks {
-		return fmt.Errorf("only %d of its %d PEM blocks can be read: the file is truncated or malformed", blocks, found)
-	}
-	return nil
-}
-
 // ParseTrust reads a PEM bundle of CA certificates and, optionally, revocation lists. It fails if any block is unreadable.
 func ParseTrust(bundle []byte) (*Trust, error) {
-	if err := checkPEM(bundle); err != nil {
+	if err := tlsfiles.CheckPEM(bundle); err != nil {
 		return nil, err
 	}
 	authorities, err := parseCertificates(bundle)

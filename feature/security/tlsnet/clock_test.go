@@ -20,8 +20,8 @@ type hostAhead time.Duration
 func (h hostAhead) Wall() time.Time        { return time.Now().Add(time.Duration(h)) }
 func (hostAhead) Monotonic() time.Duration { return time.Since(time.Unix(0, 0)) }
 
-// follower returns the clock of a node whose host is right, but which has taken the time from h.
-func (h hostAhead) follower() *homeclock.Clock {
+// adopted returns the clock of a node whose host is right, but which has taken the time from h.
+func (h hostAhead) adopted() *homeclock.Clock {
 	clock := homeclock.New(hostAhead(0))
 	reading, _ := clock.Measure(func() (time.Time, error) { return h.Wall(), nil })
 	clock.Set(reading)
@@ -39,7 +39,7 @@ func (w *world) fromTheFuture(role command.Role, lead time.Duration) (e1, n1 *si
 	w.must(err)
 	cfg.Token, err = authorities.NewToken(role, "east", ahead.Wall().Add(time.Hour))
 	w.must(err)
-	cfg.Clock = ahead.follower()
+	cfg.Clock = ahead.adopted()
 	e1 = w.node("e1", "east", cfg)
 	cfg.Token, cfg.HasData, members[0] = "", true, "n1:1"
 	e1.keeper = w.restart(cfg)
@@ -110,7 +110,7 @@ func TestKeeper_StopsWaitingForReadmissionWhenHomeIsNoLongerAhead(t *testing.T) 
 		w.node("ahead", "home", &pki.Config{Secret: secret, Readmissions: &waiting, Clock: homeclock.New(ahead)})
 		cfg := w.byToken(command.RoleEdge, "n1:1")
 		w.node("e1", "east", cfg)
-		cfg.HasData, cfg.Clock = true, ahead.follower()
+		cfg.HasData, cfg.Clock = true, ahead.adopted()
 		cfg.Members = func() []string {
 			if time.Now().Before(corrected) {
 				return []string{"ahead:1"}

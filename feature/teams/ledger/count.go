@@ -131,7 +131,7 @@ func (n *count) report(r command.ResourceUsage, p *fair.Pool[command.Owner]) com
 		if len(members) == 1 {
 			return members[0]
 		}
-		return command.OwnerUsage{OwnerInfo: command.OwnerInfo{Root: members[0].Root}, Members: members}
+		return command.OwnerUsage{Root: members[0].Root, Members: members}
 	})
 }
 

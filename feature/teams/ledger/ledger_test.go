@@ -7,7 +7,6 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/accounting"
-	"github.com/holdfast-db/holdfast/internal/fair"
 )
 
 // fakeState has one charge in each revision.
@@ -51,7 +50,7 @@ type testLedger struct {
 
 func newTestLedger() *testLedger {
 	l := &testLedger{}
-	l.quotas.limited = []command.Quota{{Prefix: "a/", QuotaLimits: command.QuotaLimits{MaxBytesPerHour: 100}}}
+	l.quotas.limited = []command.Quota{{Prefix: "a/", MaxBytesPerHour: 100}}
 	l.Ledger = New(Config{
 		State: &l.fakeState, Capacity: Amounts{1000, 1000, 1000, 1 << 20}, History: command.Retention{Age: time.Hour, Bytes: 1 << 30},
 		Now: func() command.Stamp { return l.now }, Quotas: func() *Quotas { return &l.quotas },
@@ -71,7 +70,7 @@ func (l *testLedger) want(t *testing.T, c *Claim, admitted bool) {
 
 func TestLedger_CountsAWriteOnceFromItsAdmission(t *testing.T) {
 	l := newTestLedger()
-	claim := func(n int64) *Claim { return &Claim{User: fair.User{Owner: 1}, Amounts: Amounts{n}} }
+	claim := func(n int64) *Claim { return &Claim{Owner: 1, Amounts: Amounts{n}} }
 	l.charges = make([]accounting.Charge, 1)
 	first := claim(500)
 	l.want(t, first, true)
@@ -81,7 +80,7 @@ func TestLedger_CountsAWriteOnceFromItsAdmission(t *testing.T) {
 	l.Settle(first)
 	l.want(t, claim(500), false)
 	l.want(t, claim(300), true)
-	l.want(t, &Claim{User: fair.User{Owner: 2, Administrator: true}, Amounts: Amounts{500}}, true)
+	l.want(t, &Claim{Owner: 2, Administrator: true, Amounts: Amounts{500}}, true)
 }
 
 func TestLedger_IsStaleUntilARefreshHasFinished(t *testing.T) {
@@ -113,7 +112,7 @@ func BenchmarkAccounting(b *testing.B) {
 	l := newTestLedger()
 	change := accounting.Charge{Resource: accounting.ResourceHistory, Author: (&command.Author{Accessor: command.UUID{15: 1}}).Encode(), Key: "k", Bytes: 300}
 	for b.Loop() {
-		c := Claim{User: fair.User{Owner: 1}, Amounts: Amounts{accounting.ResourceWrites: 4096}}
+		c := Claim{Owner: 1, Amounts: Amounts{accounting.ResourceWrites: 4096}}
 		if _, refusal := l.Reserve(&c, &l.quotas); refusal != nil {
 			b.Fatal(refusal)
 		}

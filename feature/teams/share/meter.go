@@ -149,7 +149,7 @@ func (m *Meter) holdings() (all []holding) {
 	resources := m.resources
 	m.mu.Unlock()
 	for _, r := range resources {
-		h := holding{ResourceUsage: command.ResourceUsage{Name: r.name, Unit: r.unit}}
+		h := holding{Name: r.name, Unit: r.unit}
 		for _, part := range r.parts {
 			held, capacity := part.InUse()
 			h.held.Merge(&held, 1)

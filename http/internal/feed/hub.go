@@ -79,9 +79,7 @@ type Hub struct {
 type feedSet map[*Cursor]struct{}
 
 // Reader reads the state of a node.
-type Reader interface {
-	Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error)
-}
+type Reader = command.ViewReader
 
 // Cursor is the part of a feed's state that it shares with the Hub.
 type Cursor struct {

@@ -27,8 +27,6 @@ type Guard struct {
 	Unguarded Store
 	// Client may be nil if the guard only checks permissions, and is not used as a Store.
 	Client Client
-	// Strict keeps a token without access to keys from ending the sessions of others.
-	Strict bool
 	// Visit is set if the token's policies use {site}, and the client belongs to another site.
 	// WrongSite is then the error for a request that has another result there.
 	Visit     *acl.Visit
@@ -132,17 +130,18 @@ func (g *Guard) Deny(permission, missing string, decided *acl.Rule, why string) 
 // MayPropose returns an error unless the token may propose c. It checks the access to each key of
 // c, and then the additional permission that the command requires (see command.Traits).
 func (g *Guard) MayPropose(ctx context.Context, c command.Command) error {
+	t := command.TraitsOf(c)
 	for op := range command.Ops(c) {
 		if err := g.mayOperate(&op); err != nil {
 			return err
 		}
-		if op.Verb == command.VerbLock {
+		if op.Verb == command.VerbLock && t.CreatesSession == nil { // a new session belongs to the token's root
 			if err := g.mayLockWith(ctx, op.Session); err != nil {
 				return err
 			}
 		}
 	}
-	switch t := command.TraitsOf(c); t.Right {
+	switch t.Right {
 	case command.RightKeys:
 		return nil
 	case command.RightCreateSession:

@@ -81,11 +81,10 @@ func (g *Guard) RenewSession(ctx context.Context, id string) (command.Session, e
 }
 
 // mayEndSession is like MayUseSession, but also protects the sessions of other teams, which rules for node names
-// cannot tell apart. An administrator may end any session. Outside strict mode, so may a token without
-// access to any key, whose purpose may be to manage sessions.
+// cannot tell apart. An administrator may end any session.
 func (g *Guard) mayEndSession(ctx context.Context, id string) error {
 	who := g.Identity()
-	if who.Root != "" || who.IsAdministrator() || (!g.Strict && !who.MayUnder(acl.Read, "")) {
+	if who.Root != "" || who.IsAdministrator() {
 		return g.MayUseSession(ctx, id)
 	}
 	var node string

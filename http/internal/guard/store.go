@@ -15,15 +15,13 @@ import (
 // Store gives access to keys, sessions and settings. Neither Guard nor the result of WithRoot embeds
 // it, so a new method does not compile until both handle it.
 type Store interface {
+	command.ViewReader
 	// Propose commits a write through the leader, and waits a few seconds for a leader if there is
 	// none. The caller must not modify the command afterwards.
 	Propose(ctx context.Context, c command.Command) (command.Result, error)
 	// AwaitWrite waits until reads on this node reflect a result of Propose. It returns false if that
 	// does not happen soon.
 	AwaitWrite(ctx context.Context, res command.Result) bool
-	// Read calls fn with a view that satisfies o, and returns fn's error unchanged. fn may run more
-	// than once and must start over each time. On an error, ReadInfo holds the fields that are known.
-	Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error)
 	// Watch returns a channel that is closed at the first change of t after the call, or when the
 	// whole state is replaced. A caller that reads after Watch and then waits misses no change. The
 	// caller must call stop once.

@@ -151,18 +151,18 @@ func (v guardedView) ChangesAfter(prefix string, after command.Position, to uint
 	return v.view.ChangesAfter(prefix, after, to, func(ch command.Change) bool { return !v.g.MayRead(ch.Record.Key) || fn(ch) })
 }
 
-// PrefixRevision returns 0 for a prefix under which the token may read nothing, so that it does not
-// reveal whether any keys exist there.
+// PrefixRevision treats a prefix under which the token may read nothing as one that never had a key, so
+// that it does not reveal whether any keys exist there.
 func (v guardedView) PrefixRevision(prefix string) (uint64, error) {
 	if allowed, uniform := v.g.Identity().Uniform(acl.Read, acl.Key, prefix); uniform && !allowed {
-		return 0, nil
+		return v.view.KVRevision(), nil
 	}
 	return v.view.PrefixRevision(prefix)
 }
 
 func (v guardedView) PrefixRevisionAt(prefix string, revision uint64) (uint64, error) {
 	if allowed, uniform := v.g.Identity().Uniform(acl.Read, acl.Key, prefix); uniform && !allowed {
-		return 0, nil
+		return v.view.KVRevisionAt(revision)
 	}
 	return v.view.PrefixRevisionAt(prefix, revision)
 }

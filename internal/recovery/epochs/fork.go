@@ -155,8 +155,6 @@ type EpochStart struct {
 	Term uint64
 	// Voter is the member that becomes the only voter.
 	Voter string
-	// PauseLocks is as in Promotion.
-	PauseLocks bool
 	// After is a revision of another history that the new epoch must pass, or 0.
 	After uint64
 }
@@ -179,7 +177,7 @@ type Promotion struct {
 	Committed uint64 `json:"committed,omitempty"`
 	// Applied is the last entry that the seed knew to be committed when it sealed the promotion.
 	Applied LogPosition `json:"applied,omitzero"`
-	// PauseLocks keeps all locks paused until an operator ends the pause.
+	// PauseLocks is always sent, because a seed of protocol version 10 otherwise lets the pause of locks end by itself.
 	PauseLocks bool `json:"pause_locks,omitempty"`
 	// Reclaims is set if the seed is a fenced voter; see Fork.Resumes.
 	Reclaims bool `json:"reclaims,omitempty"`

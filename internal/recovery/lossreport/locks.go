@@ -40,13 +40,12 @@ func ReportLostLocks(ctx context.Context, open func() (command.View, error), com
 // witnessOf returns as much as it can read, also with an error.
 func witnessOf(v command.View, common uint64) (command.Witness, error) {
 	pause, pausedAt, err := command.ReadLockPause(v)
-	w := command.Witness{Epoch: v.Cluster().Epoch, Revision: v.Revision(), Longest: pause.Longest}
-	var now command.Stamp
+	w := command.Witness{Epoch: v.Cluster().Epoch, Revision: v.Revision()}
 	if stamped, ok := v.(interface {
 		Stamp() (command.Stamp, time.Time)
 	}); ok {
-		stamp, wall := stamped.Stamp()
-		now, w.Wall = stamp, wall.UnixNano()
+		_, wall := stamped.Stamp()
+		w.Wall = wall.UnixNano()
 	}
 
 	var locks []command.WitnessedLock
@@ -71,7 +70,7 @@ func witnessOf(v command.View, common uint64) (command.Witness, error) {
 			l.Revision = v.OldestRevision() // in case the delete is no longer in history
 			_ = v.KeyHistory(string(l.Key), func(c command.Change) bool { l.Revision = c.At.Revision; return false })
 			if missing != nil { // the session has probably ended, so its lock must not wait for an operator
-				l.Session.TTL = max(w.Longest, command.MinLockPause).String()
+				l.Session.TTL = command.MinLockPause.String()
 			}
 		}
 		list, _ := v.Get(l.Name()) // a semaphore may have no list yet
@@ -85,7 +84,7 @@ func witnessOf(v command.View, common uint64) (command.Witness, error) {
 	// An edge receives the recovered cluster's settings before its keys. A pause with a higher revision than
 	// the keys may therefore be the cluster's current pause, which is not lost.
 	if common < pausedAt && pausedAt <= w.Revision {
-		w.AddPause(pause, pausedAt, now)
+		w.AddPause(pause, pausedAt)
 	}
 	return w, err
 }

@@ -1,5 +1,5 @@
 // Package lossreport tells the leader which locks and security changes a replica has in the writes that a
-// rollback or a promotion has lost.
+// disk revert or a promotion has lost.
 package lossreport
 
 import (

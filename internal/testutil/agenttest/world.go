@@ -18,17 +18,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
-
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/agent"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/feature/edges/edge"
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 	"github.com/holdfast-db/holdfast/node"
-	"github.com/holdfast-db/holdfast/store/disk"
-	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
 const (
@@ -133,17 +128,13 @@ func (h *Host) String() string { return h.Name }
 // Add adds a host without starting it.
 func (w *World) Add(name, site string, role command.Role, join ...*Host) *Host {
 	h := &Host{Host: w.Net.AddHost(name, site), World: w, Name: name}
-	h.Config = agent.Config{
-		Node: name, Site: site, Home: site == Home, Role: role, DataDir: filepath.Join(w.TempDir(), name),
-		HTTP: name + ":8500", AdvertiseHTTP: name + ":8500", Raft: name + ":8300", AdvertiseRaft: name + ":8300",
-		HTTP2: true, Datacenter: "dc1", LogStore: raftlog.WAL, RaftMultiplier: 1, LeaderHoldOff: 30 * time.Second,
-		MaxValue: command.DefaultMaxValue, History: command.Retention{Age: time.Hour, Changes: 1_000_000, Bytes: 1 << 30},
-		SessionTTLMin: time.Second, OnceRetention: 15 * time.Minute, OnceBytes: 64 << 20, LogRetention: 512 << 20, LogOutage: time.Hour,
-		Disk:     disk.Limits{Stall: disk.DefaultLimits.Stall, Slow: disk.DefaultLimits.Slow, Reserve: 2 << 20},
-		LogLevel: hclog.Info, Version: "test",
-	}
-	if role == command.RoleEdge {
-		h.Config.ScrubPeriod = edge.DefaultVerifyPeriod
+	h.Config = agent.DefaultConfig(role)
+	cfg := &h.Config
+	cfg.Node, cfg.Site, cfg.Home, cfg.DataDir, cfg.Version = name, site, site == Home, filepath.Join(w.TempDir(), name), "test"
+	cfg.SetAddresses(name+":8500", name+":8300")
+	cfg.HTTP2, cfg.SessionTTLMin, cfg.LogOutage, cfg.Disk.Reserve = true, time.Second, time.Hour, 2<<20
+	if role != command.RoleEdge {
+		cfg.ScrubPeriod = 0 // A test that corrupts data decides when that is found.
 	}
 	if len(join) == 0 {
 		join = w.Voters
@@ -164,6 +155,7 @@ func (w *World) StartHome(n int) *Host {
 	for i := range n {
 		h := w.Add(fmt.Sprintf("n%d", i+1), Home, command.RoleVoter)
 		h.Config.BootstrapExpect = n
+		h.Config.StartAnyway = true // saves the wait for an earlier cluster, at the first start only
 		w.Voters = append(w.Voters, h)
 	}
 	for _, h := range w.Voters {
@@ -172,6 +164,9 @@ func (w *World) StartHome(n int) *Host {
 		}
 	}
 	w.Start(w.Voters...)
+	for _, h := range w.Voters {
+		h.Config.StartAnyway = false
+	}
 	return w.Voters[0]
 }
 
@@ -469,7 +464,7 @@ func (w *World) AwaitEqual(limit time.Duration, prefix string, member *Host, edg
 // Limit confines the sites that match a pattern to a subset.
 func (h *Host) Limit(sites string, prefixes ...string) {
 	h.World.Helper()
-	_, err := h.KV().SetSitePolicy(h.World.Ctx, command.SitePolicy{Site: sites, Prefixes: prefixes})
+	_, err := h.KV().SetSitePolicy(client.AllowEffects(h.World.Ctx, command.EffectWithdraw), command.SitePolicy{Site: sites, Prefixes: prefixes})
 	h.World.Must(err)
 }
 
@@ -498,7 +493,7 @@ func (w *World) AwaitOneLink(limit time.Duration, edges ...*Host) (ordered []*Ho
 		var relays, fed []*Host
 		for _, h := range edges {
 			switch s := h.Status(); {
-			case s.Status != "level":
+			case s.Status != command.ReplicaCaughtUp:
 				return false
 			case len(s.Edge.Path) == 1:
 				relays = append(relays, h)

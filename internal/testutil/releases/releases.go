@@ -4,12 +4,12 @@ package releases
 // Release is one released commit.
 type Release struct {
 	Commit string
-	// Level is its protocol version, and LastVerb the highest command.Verb that it can apply.
-	Level    uint32
+	// Protocol is its protocol version, and LastVerb the highest command.Verb that it can apply.
+	Protocol uint32
 	LastVerb uint8
 }
 
-// All lists the releases, oldest first. The tests of compatibility, upgrades and verbs cover each.
+// All lists the releases, oldest first. The tests of upgrades and verbs choose from them.
 var All = []Release{
 	{"cfe687c", 2, 13},
 	{"ca15011", 3, 13},
@@ -18,4 +18,8 @@ var All = []Release{
 	{"9e6862ff", 9, 16},
 	{"86617af0", 10, 16},
 	{"752db727", 10, 16},
+	{"b5c46f9f", 10, 16},
 }
+
+// Last returns the newest release.
+func Last() Release { return All[len(All)-1] }

@@ -71,6 +71,21 @@ func Sync(path string) error {
 	return cmp.Or(f.Sync(), f.Close())
 }
 
+// manyFiles is the number of files from which SyncAll syncs their whole file system. That takes one flush of the disk
+// instead of one for each file, but also waits for the unwritten data of other programs.
+const manyFiles = 64
+
+// SyncAll flushes open files or directories to disk, and returns the result for each.
+func SyncAll(files []*os.File) []error {
+	errs, synced := make([]error, len(files)), map[uint64]bool{}
+	for i, f := range files {
+		if len(files) < manyFiles || !syncFileSystem(f, synced) {
+			errs[i] = f.Sync()
+		}
+	}
+	return errs
+}
+
 // Scarce reports whether err was caused by a lack of file descriptors or memory. Such an error is
 // temporary and does not indicate a disk failure.
 func Scarce(err error) bool {

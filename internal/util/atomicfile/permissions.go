@@ -93,14 +93,14 @@ func keepOwner(f *os.File, uid, gid uint32) (ownerKept, groupKept bool) {
 }
 
 // RedirectedMode returns the mode for an empty file that a shell has opened for secret output. A new file
-// becomes private. An earlier one keeps its permissions, but stays open to all users only if keepPublic is set.
-func RedirectedMode(f *os.File, info fs.FileInfo, keepPublic bool) fs.FileMode {
+// becomes private. An earlier one keeps its permissions, unless it is open to all users.
+func RedirectedMode(f *os.File, info fs.FileInfo) fs.FileMode {
 	umask := syscall.Umask(0o077) // It can only be read by setting it.
 	syscall.Umask(umask)
 	mode, existed := info.Mode().Perm(), wasTruncated(f)
 	public := mode&0o007 != 0
 	switch {
-	case existed && (!public || keepPublic):
+	case existed && !public:
 		return mode
 	case !public && (mode != 0o666&^fs.FileMode(umask) || hasAccessList(f)): // Timestamps may be coarse or missing.
 		return mode

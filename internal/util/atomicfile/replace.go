@@ -47,8 +47,6 @@ const (
 	Private Privacy = iota
 	// Secret is like Private, and also applies to an existing file that all users can access.
 	Secret
-	// Shared leaves the mode of a new file to the umask.
-	Shared
 )
 
 // Options control Replace.
@@ -67,57 +65,70 @@ type Options struct {
 // Replace writes a temporary file, syncs it and renames it to name, so that a reader sees the old or
 // the new contents. The file keeps its owner, group, mode and access list. If any step fails, it is
 // unchanged. A symbolic link is replaced, not followed. The caller syncs the directory.
-func Replace(dir Dir, name string, o Options, write func(io.Writer) error) (err error) {
+func Replace(dir Dir, name string, o Options, write func(io.Writer) error) error {
+	r, err := Prepare(dir, name, o, write)
+	if err != nil {
+		return err
+	}
+	return r.Finish(r.File.Sync())
+}
+
+// Replacement is the temporary file of a Replace that has not been finished.
+type Replacement struct {
+	File            *os.File
+	dir             Dir
+	name, temporary string
+}
+
+// Prepare is the first half of Replace, for a caller that syncs many files together. If it succeeds, the caller must
+// sync the result's File, and call Finish.
+func Prepare(dir Dir, name string, o Options, write func(io.Writer) error) (*Replacement, error) {
 	old, err := dir.Lstat(name)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
+		return nil, err
 	}
 	kept := o.Former
 	if err == nil && old.Mode().IsRegular() {
 		if kept, err = ReadPermissions(dir, name, old); err != nil {
-			return err
+			return nil, err
 		}
 	}
 
-	perm := fs.FileMode(0o600)
-	if o.Privacy == Shared && kept == nil {
-		perm = 0o666
+	r := &Replacement{dir: dir, name: name}
+	if r.File, r.temporary, err = createTemporary(dir, filepath.Dir(name)); err != nil {
+		return nil, err
 	}
-	f, temporary, err := createTemporary(dir, filepath.Dir(name), perm)
-	if err != nil {
-		return err
-	}
-	defer func() {
-		if err != nil {
-			_ = dir.Remove(temporary)
-		}
-		err = cmp.Or(err, f.Close()) // This releases the lock, so it must follow the rename.
-	}()
-
 	switch {
 	case kept != nil:
-		err = kept.Apply(f, o)
+		err = kept.Apply(r.File, o)
 	case o.Mode != 0:
-		err = f.Chmod(o.Mode)
+		err = r.File.Chmod(o.Mode)
+	}
+	if err == nil {
+		err = write(r.File)
 	}
 	if err != nil {
-		return err
+		return nil, r.Finish(err)
 	}
+	return r, nil
+}
 
-	if err := write(f); err != nil {
-		return err
+// Finish gives the temporary file its name. If err is not nil, it removes the file instead, and returns err.
+func (r *Replacement) Finish(err error) error {
+	if err == nil {
+		err = r.dir.Rename(r.temporary, r.name)
 	}
-	if err := f.Sync(); err != nil {
-		return err
+	if err != nil {
+		_ = r.dir.Remove(r.temporary)
 	}
-	return dir.Rename(temporary, name)
+	return cmp.Or(err, r.File.Close()) // This releases the lock, so it must follow the rename.
 }
 
 // createTemporary creates a file in folder, and locks it to show that its writer is alive.
-func createTemporary(dir Dir, folder string, perm fs.FileMode) (*os.File, string, error) {
+func createTemporary(dir Dir, folder string) (*os.File, string, error) {
 	for {
 		name := filepath.Join(folder, TemporaryPrefix+rand.Text())
-		f, err := dir.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, perm)
+		f, err := dir.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL|syscall.O_NONBLOCK, 0o600) // The last flag saves Go four system calls.
 		if err != nil {
 			return nil, "", err
 		}

@@ -41,7 +41,7 @@ func TestReplace_KeepsTheModeUnlessItExposesASecret(t *testing.T) {
 	for _, c := range []struct {
 		privacy   Privacy
 		old, want fs.FileMode
-	}{{Private, 0o644, 0o644}, {Secret, 0o644, 0o600}, {Secret, 0o640, 0o640}, {Shared, 0o400, 0o400}} {
+	}{{Private, 0o644, 0o644}, {Secret, 0o644, 0o600}, {Secret, 0o640, 0o640}, {Private, 0o400, 0o400}} {
 		if got := replaceWith(t, oldFile(t, c.old), Options{Privacy: c.privacy}, func() {}).Mode(); got != c.want {
 			t.Errorf("%+v: the mode is %v", c, got)
 		}

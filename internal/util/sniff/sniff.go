@@ -1,4 +1,4 @@
-// Package sniff recognizes the format and the text encoding of a file by its first bytes.
+// Package sniff recognizes the format of a file by its first bytes, and decodes text files.
 package sniff
 
 import (
@@ -6,31 +6,35 @@ import (
 	"bufio"
 	"bytes"
 	"compress/gzip"
+	"errors"
 	"io"
 
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 )
 
-// DecodeText returns a reader that converts r to UTF-8. It handles a byte-order mark, and UTF-16,
-// which PowerShell writes. skipped is the length of a UTF-8 byte-order mark that was dropped.
+// ErrNUL is the error for text with a NUL byte. UTF-16 would otherwise pass for UTF-8 if it lacks its byte order mark.
+var ErrNUL = errors.New("the text contains a NUL byte, so it is binary data or UTF-16 without a byte order mark")
+
+// DecodeText returns a reader that removes a byte order mark from r, and converts UTF-16 that has one to UTF-8.
+// The reader fails with ErrNUL at a NUL byte. skipped is the length of a UTF-8 byte order mark.
 func DecodeText(r io.Reader) (text *bufio.Reader, skipped int64) {
 	in := bufio.NewReaderSize(r, 64<<10)
-	head, _ := in.Peek(3)
-	switch {
-	case bytes.HasPrefix(head, []byte("\xff\xfe")), len(head) > 1 && head[0] != 0 && head[1] == 0:
-		return utf16Text(in, unicode.LittleEndian), 0
-	case bytes.HasPrefix(head, []byte("\xfe\xff")), len(head) > 1 && head[0] == 0 && head[1] != 0:
-		return utf16Text(in, unicode.BigEndian), 0
-	case bytes.Equal(head, []byte("\xef\xbb\xbf")):
-		n, _ := in.Discard(len(head))
-		return in, int64(n)
+	if head, _ := in.Peek(3); string(head) == "\ufeff" {
+		skipped = 3
 	}
-	return in, 0
+	return bufio.NewReader(transform.NewReader(in, transform.Chain(unicode.BOMOverride(transform.Nop), rejectNUL{}))), skipped
 }
 
-func utf16Text(r io.Reader, order unicode.Endianness) *bufio.Reader {
-	return bufio.NewReaderSize(transform.NewReader(r, unicode.UTF16(order, unicode.UseBOM).NewDecoder()), 64<<10)
+type rejectNUL struct{ transform.NopResetter }
+
+// Transform implements transform.Transformer.
+func (rejectNUL) Transform(dst, src []byte, atEOF bool) (nDst, nSrc int, err error) {
+	text, _, found := bytes.Cut(src, []byte{0})
+	if nDst, nSrc, err = transform.Nop.Transform(dst, text, atEOF); err == nil && found {
+		err = ErrNUL
+	}
+	return nDst, nSrc, err
 }
 
 // IsSnapshot reports whether head is the start of a snapshot file of Holdfast or Consul.

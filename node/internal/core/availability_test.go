@@ -45,7 +45,7 @@ func TestAvailability_OutageLastsUntilTheIndexIsApplied(t *testing.T) {
 }
 
 // The leader's index goes down if all voters are rolled back.
-func TestAvailability_DoesNotWaitForAnIndexThatWasRolledBack(t *testing.T) {
+func TestAvailability_DoesNotWaitForAnIndexThatWasReverted(t *testing.T) {
 	var a Availability
 	began := time.Now()
 	a.RecordProbe(began, 500, "", nil)

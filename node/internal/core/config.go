@@ -50,9 +50,6 @@ type Config struct {
 	// Wait is the maximum time that a request waits for a leader, and that a write waits for its
 	// outcome. At a remote site it is extended by a few round trips.
 	Wait time.Duration
-	// Lease is how long default reads may reuse a leadership confirmation, measured from the start
-	// of its round. Such a read may miss writes that a new leader acknowledged within this time.
-	Lease time.Duration
 	// RoundTimeout is the timeout for one round in which the voters confirm the leader.
 	RoundTimeout time.Duration
 	// BuildTimeout is how long a restore waits for the voters to build the restored state. It is
@@ -73,8 +70,8 @@ type Config struct {
 	// AskLeader is true if default reads at a learner go through the leader. Such a learner is not
 	// ready while it has no leader.
 	AskLeader bool
-	// Strict makes the node stop, instead of only reporting it, if it seems to have formed a cluster by mistake.
-	Strict bool
+	// StartAnyway overrides a refusal to start: the node forms or serves a new cluster at once, although the nodes of an earlier one may call.
+	StartAnyway bool
 	// MaxData is the total size of keys and values, in bytes, at or above which this node rejects
 	// puts while it is the leader. 0 means no limit. Writes that are already in flight are still
 	// applied, so the data may slightly exceed the limit.
@@ -129,7 +126,6 @@ const (
 	DefaultHeartbeat      = time.Second
 	defaultCommitInterval = 20 * time.Millisecond
 	DefaultWait           = 7 * time.Second
-	defaultLease          = 100 * time.Millisecond
 	defaultRoundTimeout   = time.Second
 	defaultBuildTimeout   = time.Minute
 	defaultInFlight       = 3
@@ -155,7 +151,6 @@ func (c *Config) Validate() error {
 	c.Heartbeat = cmp.Or(c.Heartbeat, DefaultHeartbeat)
 	c.CommitInterval = cmp.Or(c.CommitInterval, defaultCommitInterval)
 	c.Wait = cmp.Or(c.Wait, DefaultWait)
-	c.Lease = cmp.Or(c.Lease, defaultLease)
 	c.RoundTimeout = cmp.Or(c.RoundTimeout, defaultRoundTimeout)
 	c.BuildTimeout = cmp.Or(c.BuildTimeout, defaultBuildTimeout)
 	c.InFlight = cmp.Or(c.InFlight, defaultInFlight)

@@ -86,6 +86,8 @@ type StateReader interface {
 	NextLockDeadline() (at command.Stamp, ok bool, err error)
 	// Deadlines calls fn for the deadline of each key that has a TTL, earliest first, until fn returns false.
 	Deadlines(fn func(command.Deadline) bool) error
+	// HasSession reports whether a session is known to exist. It is cheaper than reading the session.
+	HasSession(id string) bool
 	// SessionDeadline returns the stored deadline of a session, or 0 if it has none.
 	SessionDeadline(id string) (command.Stamp, error)
 	// LastFresh returns the time of the last call of RecordFresh.
@@ -104,10 +106,10 @@ type StateReader interface {
 	Members() []command.Member
 	// Configuration returns the last applied Raft configuration and the index of its entry.
 	Configuration() (raft.Configuration, uint64)
-	// Level returns the lowest protocol version among the members.
-	Level() uint32
-	// LevelUsed returns the protocol version that the state's contents require.
-	LevelUsed() (uint32, error)
+	// Protocol returns the lowest protocol version among the members.
+	Protocol() uint32
+	// ProtocolUsed returns the protocol version that the state's contents require.
+	ProtocolUsed() (uint32, error)
 	// Forks returns, in order, where each epoch after the first one began.
 	Forks() []epochs.Fork
 
@@ -121,7 +123,7 @@ type StateReader interface {
 	LineageAsOf(revision uint64) (command.Lineage, error)
 	// LastJump returns the revision that followed the last jump of revisions, or 0.
 	LastJump() uint64
-	// Outages returns the latest gaps between terms, in which a rollback may have lost changes.
+	// Outages returns the latest gaps between terms, in which a disk revert may have lost changes.
 	Outages() command.Outages
 	// PointOf identifies the state at a revision that is still in history.
 	PointOf(revision uint64) (command.PointInTime, error)
@@ -135,8 +137,8 @@ type StateReader interface {
 
 	// HasResults reports whether the result of any write with an idempotency key is stored.
 	HasResults() bool
-	// HasUsedLevel reports whether a command of the given level or a higher one has been applied.
-	HasUsedLevel(level uint32) bool
+	// HasUsedProtocol reports whether a command of the given protocol version or a higher one has been applied.
+	HasUsedProtocol(protocol uint32) bool
 	// DataBytes returns the size of the live keys and values.
 	DataBytes() uint64
 	// Corruptions returns the corruption that has been found. CorruptionFound is signaled at each new finding.
@@ -333,8 +335,6 @@ type Caller interface {
 	ForgetOriginals()
 	// CompetingHome returns a node that follows a competing home site, if a recent handshake has revealed one.
 	CompetingHome() (command.Rival, bool)
-	// ForeignNodes returns the nodes of other clusters that have recently tried to connect.
-	ForeignNodes() []command.ForeignNode
 	// Announce connects to a member and disconnects again, so that the member resumes sending to
 	// this node.
 	Announce(ctx context.Context, id string) error
@@ -383,8 +383,6 @@ type RaftControl interface {
 	InjectTerm(ctx context.Context, voter string, term uint64) error
 	// AnnounceCommit tells the other members that an entry is committed, if this node leads.
 	AnnounceCommit(index, term uint64)
-	// InjectCommit tells the local Raft instance that the leader has committed an index.
-	InjectCommit(leaderID string, term, index uint64)
 	// KeepQuiet withholds this leader's heartbeats to a learner at another site for the duration d,
 	// and reports whether it does. The learner must then call InjectHeartbeat.
 	KeepQuiet(id string, d time.Duration) bool

@@ -36,7 +36,7 @@ func TestEndWith_CompletesFutureAtShutdown(t *testing.T) {
 	_, leader := raft.NewInmemTransport("n2")
 	leader.Connect("n1", wire)
 	go func() {
-		req := raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("n2"), Addr: []byte("n2")}, Term: 1, Entries: []*raft.Log{{Index: 1, Term: 1}}}
+		req := raft.AppendEntriesRequest{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("n2"), Addr: []byte("n2"), Term: 1, Entries: []*raft.Log{{Index: 1, Term: 1}}}
 		_ = leader.AppendEntries("n1", "n1", &req, new(raft.AppendEntriesResponse))
 	}()
 	<-log.reached

@@ -32,7 +32,7 @@ func (rt *Router) callForEdge(ctx context.Context, leader string, edge *provenan
 		wrapped = append(wrapped, method)
 	}
 	answer, err := rt.transport.Call(ctx, leader, peerproto.MethodForEdge, bytesutil.AppendLarge(wrapped, req))
-	return answer, rt.ExplainEdgeCall(leader, err)
+	return answer, ExplainEdgeCall(err)
 }
 
 // UnwrapForEdge decodes a MethodForEdge request. The returned context names the edge, and has the
@@ -59,30 +59,11 @@ func UnwrapForEdge(ctx context.Context, wrapped []byte) (_ context.Context, meth
 }
 
 // ExplainEdgeCall translates the error of a call to the leader that concerns an edge.
-func (rt *Router) ExplainEdgeCall(leader string, err error) error {
-	switch {
-	case err == nil:
-	case errors.As(err, new(interface{ OfPeer() bool })):
+func ExplainEdgeCall(err error) error {
+	if errors.As(err, new(interface{ OfPeer() bool })) {
 		// The handshake between this node and the leader was rejected. Hide that error, or the edge
 		// would conclude that it was rejected itself.
 		return command.ErrNoLeader.With("%v", err)
-	case isUnknownMethod(err):
-		m, ok := rt.cluster.Member(leader)
-		if !ok {
-			m = command.Member{Name: leader, Version: "unknown"}
-		}
-		return ErrIgnoresEdges(m)
 	}
 	return err
-}
-
-// isUnknownMethod reports whether err is the response of a node that does not know the method that
-// was called.
-func isUnknownMethod(err error) bool {
-	return command.ReasonOf(err) == command.ReasonUnknownMethod
-}
-
-// ErrIgnoresEdges returns the error for a member that is too old to support edges.
-func ErrIgnoresEdges(m command.Member) error {
-	return command.ErrCommandLevel.With("%s runs version %s, which does not support edges", m.Name, m.Version)
 }

@@ -3,7 +3,6 @@ package core
 import (
 	"context"
 	"encoding/binary"
-	"errors"
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -39,14 +38,6 @@ func (rt *Router) CallMember(ctx context.Context, id string, method uint8, req [
 	proof := provenance.ProofOf(ctx)
 	if proof == nil || !slices.Contains(onBehalfMethods, method) {
 		return rt.call(ctx, id, method, req)
-	}
-	if m, _ := rt.cluster.Member(id); m.Level < command.LevelSites {
-		// The member seems not to support MethodOnBehalf, but this node may be too far behind to
-		// know that it was upgraded. Try without credentials first. Only an upgraded member rejects
-		// that with ErrForbidden.
-		if answer, err := rt.call(ctx, id, method, req); !errors.Is(err, command.ErrForbidden) {
-			return answer, err
-		}
 	}
 	wrapped := appendProof(make([]byte, 0, 2+binary.MaxVarintLen64+len(proof.Secret)+len(req)), method, proof)
 	return rt.call(ctx, id, peerproto.MethodOnBehalf, bytesutil.AppendLarge(wrapped, req))

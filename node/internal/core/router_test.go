@@ -62,22 +62,6 @@ func TestRouter_AbandonsACallWhenAnotherLeaderIsKnown(t *testing.T) {
 	}, coretest.AsLearner)
 }
 
-func TestRouter_AddsCredentialsIfALeaderThatSeemsOldDemandsThem(t *testing.T) {
-	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *core.Layer) {
-		old := coretest.Voter("n2")
-		old.Level = command.LevelSites - 1
-		n.SetMember(old)
-		ctx := provenance.WithProof(t.Context(), provenance.Proof{Secret: "secret"})
-		n.Transport.Respond(peerproto.MethodRemove, nil)
-		coretest.Must(t, forward(ctx, l, peerproto.MethodRemove))
-
-		n.Transport.Respond(peerproto.MethodRemove, command.ErrForbidden)
-		n.Transport.Respond(peerproto.MethodOnBehalf, nil)
-		coretest.Must(t, forward(ctx, l, peerproto.MethodRemove))
-		coretest.Equal(t, "requests with credentials", len(n.Transport.Sent(peerproto.MethodOnBehalf)), 1)
-	}, coretest.AsLearner)
-}
-
 func TestRouter_ForwardsTheEdgeAndTheCredentialsIntact(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *core.Layer) {
 		edge, proof := provenance.EdgeOrigin{Node: "e1", Site: "shop"}, provenance.Proof{Secret: "secret", Restore: true, Operator: true}
@@ -104,7 +88,7 @@ func TestUnwrapForEdge_RejectsTheMethodsOfOperators(t *testing.T) {
 func TestRouter_ForwardsOnlyPlainWritesOfADetachedLearner(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *core.Layer) {
 		n.Facts.Fenced.Store(new(error(command.ErrFenced)))
-		n.Facts.NewLeader.Store(&core.NewLeader{LeaderInTerm: core.LeaderInTerm{ID: "w1"}, Addr: "w1.test:8300"})
+		n.Facts.NewLeader.Store(&core.NewLeader{ID: "w1", Addr: "w1.test:8300"})
 		n.Transport.Respond(peerproto.MethodPropose, nil)
 		send := func(c command.Command) error {
 			ctx, _ := l.Router.WithDetachedWrite(t.Context(), c)
@@ -113,8 +97,9 @@ func TestRouter_ForwardsOnlyPlainWritesOfADetachedLearner(t *testing.T) {
 		coretest.Is(t, send(&command.Put{Key: "k"}), command.ErrFenced) // the new leader has yet to hear of the lost writes
 		n.Facts.LossReported.Store(true)
 		coretest.Must(t, send(&command.Put{Key: "k"}))
+		coretest.Must(t, send(&command.Deploy{}))
 		coretest.Is(t, send(&command.Put{Key: "k", Mode: command.PutAcquire, Session: "s"}), command.ErrFenced)
 		coretest.Is(t, send(&command.SessionCreate{}), command.ErrFenced)
-		coretest.Equal(t, "receivers", n.Transport.Sent(peerproto.MethodPropose), []string{"w1.test:8300"})
+		coretest.Equal(t, "receivers", n.Transport.Sent(peerproto.MethodPropose), []string{"w1.test:8300", "w1.test:8300"})
 	}, coretest.AsLearner)
 }

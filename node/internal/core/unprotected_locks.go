@@ -13,9 +13,6 @@ import (
 // MaxLoggedSessions limits the sessions or locks that one message lists.
 const MaxLoggedSessions = 20
 
-// EndlessSessionsRemedy is the advice for lost locks whose holders may outlast a pause of locks.
-const EndlessSessionsRemedy = "run holdfast backup journal recover, or run holdfast operator lock-pause indefinite and stop their clients"
-
 // unprotectedShown is how long the leader's status names the lost locks that it could not pause.
 const unprotectedShown = command.Stamp(time.Hour)
 

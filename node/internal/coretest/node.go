@@ -137,7 +137,7 @@ func (n *Node) form() {
 
 // Voter returns the record of a voter at the home site, whose name is its ID.
 func Voter(id string) command.Member {
-	return command.Member{ID: id, Name: id, Site: "home", Role: command.RoleVoter, RaftAddr: id + ".test:8300", Level: command.Level}
+	return command.Member{ID: id, Name: id, Site: "home", Role: command.RoleVoter, RaftAddr: id + ".test:8300", Level: command.Protocol}
 }
 
 // Learner is like Voter, for a learner at a site.

@@ -36,7 +36,6 @@ type Transport struct {
 	Watchers   Map[string, func(peerproto.Liveness)] // filled by Watch, for the test to call
 	Probes     Value[[]peerproto.LinkProbe]
 	Competitor Value[command.Rival]
-	Foreign    Value[[]command.ForeignNode]
 
 	OnTimeoutNow Value[func(id string) error]
 	OnFetch      Value[Handler] // returns a whole state transfer
@@ -177,13 +176,11 @@ func (tr *Transport) Replication(id string) peerproto.Replication { return tr.Pr
 func (tr *Transport) RoundTrip(id string) time.Duration           { return tr.RoundTrips.Get(id) }
 func (tr *Transport) LinkProbes() []peerproto.LinkProbe           { return slices.Clone(tr.Probes.Get()) }
 func (tr *Transport) Original(command.Hello) string               { return "" }
-func (tr *Transport) ForeignNodes() []command.ForeignNode         { return tr.Foreign.Get() }
 
 func (tr *Transport) Hurry(id string)                     { tr.did("Hurry", id) }
 func (tr *Transport) Learn(id, _ string)                  { tr.did("Learn", id) }
 func (tr *Transport) Disconnect(id string)                { tr.did("Disconnect", id) }
 func (tr *Transport) AnnounceCommit(_, _ uint64)          {}
-func (tr *Transport) InjectCommit(id string, _, _ uint64) { tr.did("InjectCommit", id) }
 func (tr *Transport) InjectHeartbeat(id string, _ uint64) { tr.did("InjectHeartbeat", id) }
 func (tr *Transport) CloseStreams()                       { tr.did("CloseStreams", "") }
 func (tr *Transport) CloseStreamsTo(id string)            { tr.did("CloseStreamsTo", id) }

@@ -288,9 +288,7 @@ func (ho *Handover) electInstead(ctx context.Context, target string) error {
 
 // SendTimeoutNow tells a voter to start an election, and waits up to ElectionWait for its response.
 func (ho *Handover) SendTimeoutNow(id string) error {
-	req := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{
-		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(ho.ID), Addr: []byte(ho.ID),
-	}}
+	req := &raft.TimeoutNowRequest{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(ho.ID), Addr: []byte(ho.ID)}
 	done := make(chan error, 1)
 	go func() { // exits when the transport's own timeout expires, at the latest
 		var resp raft.TimeoutNowResponse

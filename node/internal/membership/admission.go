@@ -133,7 +133,7 @@ func (ro *Roster) admit(ctx context.Context, j join, cluster command.Cluster, me
 	if m.Role.MayVote() && m.Site != cluster.HomeSite {
 		return "", command.ErrNotHome.With("%s is at site %s, but the home site is %s", m.Name, m.Site, cluster.HomeSite)
 	}
-	if err := ro.checkLevel(m, members); err != nil {
+	if err := ro.checkProtocol(m, members); err != nil {
 		return "", err
 	}
 
@@ -172,13 +172,16 @@ func (ro *Roster) admit(ctx context.Context, j join, cluster command.Cluster, me
 	return former, nil
 }
 
-// checkLevel rejects a node whose protocol version is lower than the cluster's. As an exception, an
+// checkProtocol rejects a node whose protocol version is lower than the cluster's. As an exception, an
 // existing member may be downgraded as long as the cluster has not written anything that needs the
-// higher level.
-func (ro *Roster) checkLevel(m command.Member, members []command.Member) error {
-	needed := ro.state.Level()
+// higher version.
+func (ro *Roster) checkProtocol(m command.Member, members []command.Member) error {
+	if m.Level < command.MinProtocol {
+		return command.TooOld(m.Name, m.Level)
+	}
+	needed := ro.state.Protocol()
 	if m.Level < needed && slices.ContainsFunc(members, func(old command.Member) bool { return old.ID == m.ID }) {
-		used, err := ro.state.LevelUsed()
+		used, err := ro.state.ProtocolUsed()
 		if err != nil {
 			return err
 		}

@@ -200,7 +200,7 @@ func (jn *Joiner) discover(ctx context.Context) error {
 		}
 	}
 
-	// All hosts in Config.Join may have been retired. The leader still calls the member that this node replaces.
+	// All hosts in Config.Join may have been removed. The leader still calls the member that this node replaces.
 	if addr := jn.caller.Load(); addr != nil && !formed && promised == "" && len(jn.Cfg.Join) > 0 {
 		ctx, cancel := context.WithTimeout(jn.Ctx, jn.Cfg.Wait) // silent hosts may have used up ctx
 		defer cancel()

@@ -20,7 +20,7 @@ func TestJoiner_EmptyVoterJoinsTheLeaderThatCallsIt(t *testing.T) {
 		want         string
 		votes, joins bool
 	}{
-		"retired hosts":             {silent, "n1-old", true, true},
+		"removed hosts":             {silent, "n1-old", true, true},
 		"a call for another name":   {silent, "n2-old", true, false},
 		"a call from a non-voter":   {silent, "n1-old", false, false},
 		"no --join":                 {nil, "n1-old", true, false},

@@ -115,7 +115,7 @@ func (jn *Joiner) logWaiting(because string) {
 
 // permanent reports whether err means that this node can never join the cluster.
 //
-// An error about the peer, such as that its disk was rolled back or that it is in an older epoch,
+// An error about the peer, such as that its disk was reverted or that it is in an older epoch,
 // says nothing about this node. The same errors about this node are not permanent either: the
 // handshake has already reported them to Node.Newer or Node.Refused, which decide what happens
 // next. ErrForbidden has the class of a client's error, but AdmitMember also rejects nodes with it.
@@ -291,7 +291,7 @@ func (jn *Joiner) KnownAddresses() []string {
 
 // askToJoin sends this node's join request to the leader through the node at addr.
 //
-// A node learns that its disk was rolled back only from a handshake with a node that has detected
+// A node learns that its disk was reverted only from a handshake with a node that has detected
 // it (see Node.Refused). That handshake may never happen on its own: the node at addr may not know,
 // or the connection may be left over from Preflight, whose handshakes are not checked.
 // core.Pauser.PingVoters does not help either if this node has a learner's certificate, or if the old

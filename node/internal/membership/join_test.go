@@ -41,14 +41,13 @@ func TestJoiner_MemberPromisesNothingToAnotherCluster(t *testing.T) {
 	})
 }
 
-func TestJoiner_RemembersAnEarlierClusterUntilStartedWithoutStrict(t *testing.T) {
+func TestJoiner_RemembersAnEarlierClusterUntilStartedAnyway(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		coretest.Must(t, n.Identity.SetPredecessor(nodestatus.Predecessor{Evidence: "l1 knows n1"}))
-		n.Cfg.Strict = true
 		coretest.Must(t, l.Joiner.RecallPredecessor())
 		coretest.Advance(predecessorWait)
 		coretest.Says(t, l.Joiner.formCluster(n.Ctx, "", map[string]command.Member{n.ID: n.Cfg.Self}), "l1 knows n1")
-		n.Cfg.Strict = false
+		n.Cfg.StartAnyway = true
 		coretest.Must(t, l.Joiner.RecallPredecessor())
 		coretest.Equal(t, "evidence", n.Identity.Predecessor().Evidence, "")
 	})

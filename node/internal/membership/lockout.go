@@ -72,14 +72,7 @@ func (lo *Lockouts) RevokeJoinToken(ctx context.Context, id string) error {
 
 // AskAdmission sends a change of lockouts or join tokens to the leader.
 func (lo *Lockouts) AskAdmission(ctx context.Context, c AdmissionChange) (command.LockoutResult, error) {
-	if m, ok := lo.cluster.Member(lo.cluster.LeaderID()); ok && m.Level < command.LevelSites { // the leader would report an unknown method
-		return command.LockoutResult{}, errIgnoresLockouts(m)
-	}
 	return core.AskLeader(ctx, lo.router, peerproto.MethodAdmission, c, lo.changeAdmission)
-}
-
-func errIgnoresLockouts(m command.Member) error {
-	return command.ErrCommandLevel.With("%s runs version %s, which ignores lockouts and join token records", m.Name, m.Version)
 }
 
 // AnswerAdmission serves MethodAdmission, which only voters and spares may send.
@@ -143,17 +136,6 @@ func (lo *Lockouts) changeSettings(ctx context.Context, changes ...command.Setti
 	return cmp.Or(err, res.Err)
 }
 
-// requireLevelSites returns an error if a member's version is so old that it would ignore lockouts
-// and revocations. It skips the members whose IDs are in except.
-func (lo *Lockouts) requireLevelSites(except []string) error {
-	for _, m := range lo.state.Members() {
-		if m.Level < command.LevelSites && !slices.Contains(except, m.ID) {
-			return errIgnoresLockouts(m)
-		}
-	}
-	return nil
-}
-
 func (lo *Lockouts) lockOut(
 	ctx context.Context, r command.LockoutRequest, lost *command.Lockout, earlier []command.Lockout, edges []core.StoredEdge, tlsSetting string,
 ) (command.LockoutResult, error) {
@@ -179,7 +161,7 @@ func (lo *Lockouts) lockOut(
 		l.Tentative = !r.Force || slices.Contains(l.Removed, r.Node)
 		err = lo.spareReplacements(r, &l, earlier)
 	}
-	if err := cmp.Or(lo.requireLevelSites(l.Removed), err); err != nil {
+	if err != nil {
 		return result, err
 	}
 	if lo.Cfg.OwnCA && slices.ContainsFunc(targets, lo.holdsSecret) {
@@ -469,10 +451,6 @@ const revokedTokenRetention = command.MaxCertificateLifetime + expiredTokenReten
 
 // storeJoinToken merges t into the token's record, and deletes the records of tokens that have long expired.
 func (lo *Lockouts) storeJoinToken(ctx context.Context, t command.JoinTokenRecord, tokens []command.JoinTokenRecord, edges []core.StoredEdge) error {
-	if err := lo.requireLevelSites(nil); err != nil {
-		return err
-	}
-
 	var changes []command.SettingChange
 	record := t
 	record.Revoked, record.Kept = false, nil // set below

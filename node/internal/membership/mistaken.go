@@ -16,7 +16,7 @@ import (
 // second. After this time, connections from another cluster no longer stop a cluster that has keys.
 const mistakeWindow = 5 * time.Minute
 
-// predecessorWait is how long a voter with Config.Strict listens for such calls before it forms a cluster. It
+// predecessorWait is how long a voter listens for such calls before it forms a cluster. It
 // exceeds the pause between two calls of a learner or an edge.
 const predecessorWait = 6 * time.Second
 
@@ -50,7 +50,7 @@ func (jn *Joiner) Mistaken(by command.Hello, want string, votes bool) {
 			name, by.ClusterID, by.RaftAddr)})
 	case votes && alone && by.Leads && time.Since(jn.started) < mistakeWindow:
 		jn.haltForPredecessor(evidence + ", which it still leads")
-	case jn.Cfg.Strict && jn.Facts.FencedOff() == nil && jn.isUnproven():
+	case !jn.Cfg.StartAnyway && jn.Facts.FencedOff() == nil && jn.isUnproven():
 		jn.haltForPredecessor(evidence)
 	}
 }
@@ -74,9 +74,9 @@ func (jn *Joiner) recordPredecessor(p nodestatus.Predecessor) {
 	}
 }
 
-// haltForPredecessor stops this node, and with Config.Strict also its later runs.
+// haltForPredecessor stops this node, and also its later runs.
 func (jn *Joiner) haltForPredecessor(evidence string) {
-	if jn.Cfg.Strict && !jn.identity.Predecessor().Replaced {
+	if !jn.identity.Predecessor().Replaced {
 		jn.recordPredecessor(nodestatus.Predecessor{Evidence: evidence, Replaced: true})
 	}
 	jn.fence.Halt("this node has started a new cluster, but "+evidence+"; any writes and locks since then exist only in the new one", predecessorRemedy)
@@ -86,7 +86,7 @@ func (jn *Joiner) haltForPredecessor(evidence string) {
 func (jn *Joiner) RecallPredecessor() error {
 	switch p := jn.identity.Predecessor(); {
 	case p.Evidence == "":
-	case !jn.Cfg.Strict:
+	case jn.Cfg.StartAnyway:
 		return jn.identity.SetPredecessor(nodestatus.Predecessor{})
 	case p.Replaced:
 		jn.haltForPredecessor(p.Evidence)
@@ -99,7 +99,7 @@ func (jn *Joiner) RecallPredecessor() error {
 // checkNoPredecessor returns the reason why this node must not help to form a cluster, or nil. It may still join one.
 func (jn *Joiner) checkNoPredecessor() error {
 	switch evidence := jn.predecessor.Load(); {
-	case !jn.Cfg.Strict:
+	case jn.Cfg.StartAnyway:
 	case evidence != nil:
 		if jn.identity.Predecessor().Evidence == "" {
 			jn.Log.Error("this node has no data, and forms no cluster", "because", *evidence, "remedy", predecessorRemedy)

@@ -100,7 +100,7 @@ func (pe *Peers) pruneNonMembers() {
 }
 
 // Check validates the handshake of a peer. It returns an error if the peer was removed, if its
-// certificate is for another site than the member's, or if its disk was rolled back.
+// certificate is for another site than the member's, or if its disk was reverted.
 //
 // A peer that reports fewer starts or fewer entries than this node has seen from it may have
 // forgotten a vote or a write that it acknowledged. A node counts each start durably before it
@@ -156,7 +156,7 @@ func (pe *Peers) Check(peer command.Hello) error {
 	}
 
 	// The last handshake of a process that has exited can be read after the first handshake of its
-	// successor, and would then look like a rollback. Ask the peer which run is current.
+	// successor, and would then look like a disk revert. Ask the peer which run is current.
 	switch now, err := pe.transport.Identify(pe.Ctx, peer.RaftAddr); {
 	case err != nil:
 		return fmt.Errorf("cannot verify %s: %w", peer.Name, err)
@@ -167,8 +167,8 @@ func (pe *Peers) Check(peer command.Hello) error {
 	return err
 }
 
-// checkPeer checks whether a peer's disk was rolled back, and stores the peer's start count and
-// index. A late handshake from a process that has since exited can look like a rollback. In that
+// checkPeer checks whether a peer's disk was reverted, and stores the peer's start count and
+// index. A late handshake from a process that has since exited can look like a disk revert. In that
 // case checkPeer stores nothing and returns true. The caller then confirms that the handshake comes
 // from the running process, and calls checkPeer again with the sure argument set.
 func (pe *Peers) checkPeer(peer command.Hello, sure bool) (doubt bool, err error) {
@@ -179,7 +179,7 @@ func (pe *Peers) checkPeer(peer command.Hello, sure bool) (doubt bool, err error
 	}
 	seen := pe.logs.Peers()[peer.ID]
 	now := peerproto.PeerSeen{Starts: peer.Starts, Incarnation: peer.Incarnation, LastIndex: max(peer.Applied, seen.LastIndex)}
-	if why := rollbackReason(peer, seen); why != "" {
+	if why := revertReason(peer, seen); why != "" {
 		// Only a handshake with a lower start count can come from a process that has since exited.
 		// Two different runs with the same start count never come from the same disk.
 		if seen.WentBack == "" && peer.Starts < seen.Starts && peer.RaftAddr != "" && !sure {
@@ -220,10 +220,10 @@ func (pe *Peers) checkedBefore(peer command.Hello) bool {
 	return pe.Facts.IncarnationOf(peer.ID) == peer.Incarnation
 }
 
-// rollbackReason describes the evidence that a peer's disk was rolled back, or returns "" if there
-// is none. A detected rollback is permanent, because the disk's start count grows with each start
+// revertReason describes the evidence that a peer's disk was reverted, or returns "" if there
+// is none. A detected disk revert is permanent, because the disk's start count grows with each start
 // and would eventually look valid again.
-func rollbackReason(peer command.Hello, seen peerproto.PeerSeen) string {
+func revertReason(peer command.Hello, seen peerproto.PeerSeen) string {
 	switch {
 	case seen.WentBack != "":
 		return seen.WentBack
@@ -249,7 +249,7 @@ func (pe *Peers) mayReject(id string) bool {
 
 // Refused records that a peer has rejected this node's handshake, and why. The peer may have seen
 // more starts or log entries from this node than this node's disk records. This node then concludes
-// that its disk was rolled back, and marks itself as outdated. A voter draws that conclusion only
+// that its disk was reverted, and marks itself as outdated. A voter draws that conclusion only
 // if the peer is a voter too.
 func (pe *Peers) Refused(by command.Hello, reason error) {
 	pe.Facts.NoteRefusal(by.Name, by.RaftAddr, reason)

@@ -16,7 +16,7 @@ func runOfN2(incarnation string, starts, index uint64) command.Hello {
 	return command.Hello{ID: "n2", Name: "n2", RaftAddr: "n2.test:8300", Incarnation: incarnation, Starts: starts, LastIndex: index, Applied: index}
 }
 
-func TestPeers_RejectsARolledBackDiskForGood(t *testing.T) {
+func TestPeers_RejectsARevertedDiskForGood(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		coretest.Must(t, l.Peers.Check(runOfN2("a", 1, 100)))
 		coretest.Is(t, l.Peers.Check(runOfN2("b", 2, 99)), command.ErrWentBack)
@@ -32,7 +32,7 @@ func TestPeers_RejectsASecondRunWithTheSameStartCount(t *testing.T) {
 	})
 }
 
-func TestPeers_DoesNotTakeALateHandshakeForARollback(t *testing.T) {
+func TestPeers_DoesNotTakeALateHandshakeForARevert(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		current := runOfN2("b", 2, 100)
 		n.Transport.Hellos.Set(current.RaftAddr, current)
@@ -42,7 +42,7 @@ func TestPeers_DoesNotTakeALateHandshakeForARollback(t *testing.T) {
 	})
 }
 
-func TestPeers_LearnerLeavesARolledBackVoterToTheVoters(t *testing.T) {
+func TestPeers_LearnerLeavesARevertedVoterToTheVoters(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		coretest.Must(t, l.Peers.Check(runOfN2("a", 1, 100)))
 		coretest.Must(t, l.Peers.Check(runOfN2("b", 2, 50)))

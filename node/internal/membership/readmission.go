@@ -47,9 +47,6 @@ func (lo *Lockouts) ForgetExpired(ctx context.Context, name string) error {
 }
 
 func (lo *Lockouts) askReadmission(ctx context.Context, c readmissionChange) (command.Readmission, error) {
-	if m, ok := lo.cluster.Member(lo.cluster.LeaderID()); ok && m.Level < command.LevelFleets {
-		return command.Readmission{}, command.ErrCommandLevel.With("the leader %s runs version %s, which cannot readmit nodes", m.Name, m.Version)
-	}
 	return core.AskLeader(ctx, lo.router, peerproto.MethodReadmission, c, lo.changeReadmission)
 }
 

@@ -65,7 +65,7 @@ func (pm *Promotion) AnswerClaim(c Claim) error {
 // claimEpoch claims the epoch of p for this node. It ignores members that do not respond, or whose
 // version does not support claims.
 func (pm *Promotion) claimEpoch(p epochs.Promotion) error {
-	c := Claim{EpochClaim: epochs.EpochClaim{Epoch: p.Epoch, Seed: pm.ID, Site: pm.Cfg.Self.Site}}
+	c := Claim{Epoch: p.Epoch, Seed: pm.ID, Site: pm.Cfg.Self.Site}
 	err := pm.AnswerClaim(c)
 	if err == nil {
 		err = pm.sendClaim(c)
@@ -78,7 +78,7 @@ func (pm *Promotion) claimEpoch(p epochs.Promotion) error {
 
 // releaseEpoch releases the claims that claimEpoch was granted.
 func (pm *Promotion) releaseEpoch(p epochs.Promotion) {
-	c := Claim{EpochClaim: epochs.EpochClaim{Epoch: p.Epoch, Seed: pm.ID}, Release: true}
+	c := Claim{Epoch: p.Epoch, Seed: pm.ID, Release: true}
 	_ = pm.AnswerClaim(c) // a release cannot fail
 	_ = pm.sendClaim(c)   // a claim that is not released expires
 }

@@ -5,11 +5,10 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
 
-func claimBy(seed string) Claim { return Claim{EpochClaim: epochs.EpochClaim{Epoch: 2, Seed: seed}} }
+func claimBy(seed string) Claim { return Claim{Epoch: 2, Seed: seed} }
 
 func TestClaim_ExcludesOtherSeedsUntilItsHolderReleasesIt(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {

@@ -23,7 +23,7 @@ import (
 // learns of the new one at first contact, and stops participating at once. If it has no entries
 // that the new home site lacks, it restarts within the same process, discards its log, and enters
 // the new epoch. Its remaining state is a prefix of the seed's. Otherwise a learner sets its extra
-// writes aside and joins as a new member, as after a rollback. A voter or spare is fenced: it
+// writes aside and joins as a new member, as after a disk revert. A voter or spare is fenced: it
 // serves only stale reads until an operator intervenes (storage/fence.go).
 
 // catchUpTimeout is how long a seed tries to fetch the entries of the source, the member with the
@@ -161,7 +161,7 @@ func (pm *Promotion) beginEpoch(ctx context.Context, p epochs.Promotion) error {
 			Epoch: p.Epoch, Site: pm.Cfg.Self.Site, Index: index, Term: term, Committed: p.Committed, At: pm.Cfg.Clock.Wall().UTC(),
 			EarlierTerms: pm.localLog.EarlierTerms(p.Applied, storage.Entry{Index: index, Term: term}),
 		},
-		Term: highest + 1, Voter: pm.ID, PauseLocks: p.PauseLocks,
+		Term: highest + 1, Voter: pm.ID,
 	}
 	if p.Reclaims {
 		pm.resumeEpoch(&start)

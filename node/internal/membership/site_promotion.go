@@ -100,18 +100,10 @@ func (pm *Promotion) PromoteSite(ctx context.Context, site, confirm string, forc
 	if err != nil || confirm == "" {
 		return plan, err
 	}
-	request.PauseLocks = confirm == plan.Confirm+command.ConfirmPauseLocks
-	if request.PauseLocks {
-		_, members, err := pm.cluster.ClusterTable()
-		if err == nil {
-			err = checkPausesLocks(plan.Seed, members)
-		}
-		if err != nil {
-			return plan, err
-		}
-	} else if confirm != plan.Confirm {
+	if strings.TrimSuffix(confirm, command.ConfirmPauseLocks) != plan.Confirm {
 		return plan, command.ErrPlanChanged.With("the current plan's confirmation is %s, but %s was given", plan.Confirm, confirm)
 	}
+	request.PauseLocks = true
 	pm.Log.Warn("promoting a site", "site", site, "seed", plan.Seed, "source", plan.Source, "revision", plan.Revision, "epoch", plan.Epoch)
 	if err := pm.sendPromotion(ctx, plan, request); err != nil {
 		if errors.Is(err, command.ErrNotReady) && retry.Sleep(ctx, reachTimeout) {
@@ -122,17 +114,6 @@ func (pm *Promotion) PromoteSite(ctx context.Context, site, confirm string, forc
 	}
 	plan.Started = true
 	return plan, nil
-}
-
-// checkPausesLocks returns an error if the seed would ignore Promotion.PauseLocks, or if another member
-// that remains in the cluster would ignore the pause as a later leader.
-func checkPausesLocks(seed string, members []command.Member) error {
-	for _, m := range members {
-		if (m.Name == seed || m.Role == command.RoleLearner) && m.Level < command.LevelFleets {
-			return command.ErrCommandLevel.With("%s runs version %s, which does not support pauses of locks", m.Name, m.Version)
-		}
-	}
-	return nil
 }
 
 // sendPromotion asks the seed, which may be this node, to carry out the promotion.

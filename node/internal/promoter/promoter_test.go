@@ -76,7 +76,7 @@ func TestPromoter_ChoosesPromotionsAndDemotions(t *testing.T) {
 		want    string
 	}{
 		"all is well":                                                                  {[]string{"n1 leads", "n2 votes", "n3 votes", "s1 spare", "e1 learner away"}, ""},
-		"a voter that is level votes":                                                  {[]string{"n1 leads", "n2 votes", "n3 votes", "n4"}, "+n4"},
+		"a voter that is caught up votes":                                              {[]string{"n1 leads", "n2 votes", "n3 votes", "n4"}, "+n4"},
 		"one that is behind does not":                                                  {[]string{"n1 leads", "n2 votes", "n3 votes", "n4 behind"}, ""},
 		"nor one that has been well for too short":                                     {[]string{"n1 leads", "n2 votes", "n3 votes", "n4 fresh"}, ""},
 		"nor one of another site, whatever it says it is":                              {[]string{"n1 leads", "n2 votes", "n3 votes dead", "e1 away", "e2 away spare", "e3 away learner", "l1 learner"}, ""},

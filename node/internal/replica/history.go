@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
-// After a rollback of the voters' disks, a learner may have the only copy of acknowledged writes. Raft
+// After a revert of the voters' disks, a learner may have the only copy of acknowledged writes. Raft
 // cannot tell, because the voters use the lost terms and indexes again. After each start of a voter or of
 // itself, a learner therefore accepts nothing from the leader until it has compared their histories.
 //
@@ -143,7 +143,7 @@ func (vf *Verifier) OfferLineages() {
 		var offers sync.WaitGroup
 		for _, m := range vf.state.Members() {
 			r, reported := vf.reports.Get(m.ID)
-			if m.Role != command.RoleLearner || m.Level < command.LevelFleets || (reported && vf.Cfg.Clock.Monotonic()-r.At < offerPeriod) {
+			if m.Role != command.RoleLearner || (reported && vf.Cfg.Clock.Monotonic()-r.At < offerPeriod) {
 				continue
 			}
 			if link := vf.transport.Link(m.ID); !link.Paused && time.Since(link.LastContact) < offerPeriod {

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
-// setAside saves the changes since a divergence, once. After a rollback of the voters' disks, the state
+// setAside saves the changes since a divergence, once. After a revert of the voters' disks, the state
 // may be the only copy of acknowledged writes, so the caller must not replace it after an error.
 func (vf *Verifier) setAside(ctx context.Context, d *core.Divergence) error {
 	if vf.Cfg.SetAside == nil || d.Saved.Load() {

@@ -192,9 +192,6 @@ func (sc *Shortcuts) upToSnapshot(r core.Report) (entryRange, error) {
 // defersBacklog reports whether a state transfer would give a learner the current values first.
 // missing is the size of the log entries that it lacks.
 func (sc *Shortcuts) defersBacklog(id string, r core.Report, missing uint64) bool {
-	if m, _ := sc.cluster.Member(id); m.Level < command.LevelFleets {
-		return false // the learner would not ask for that
-	}
 	if r.Revision < sc.state.OldestRevision() { // the backlog is compacted, so only its size is known
 		return missing >= transferFirstMinLog && missing/transferFirstRatio > sc.state.DataBytes()
 	}

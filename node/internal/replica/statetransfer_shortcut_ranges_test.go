@@ -35,7 +35,7 @@ func TestShortcuts_EndWithoutReportsOrAfterFailure(t *testing.T) {
 		covers("nobody reports", false, 32, 40)
 		set("b", 32, 40)
 		s.set("b", entryRange{})
-		covers("it is level", false, 32, 40)
+		covers("it is caught up", false, 32, 40)
 		set("b", 32, 40)
 		s.fail()
 		set("b", 32, 40)

@@ -40,17 +40,18 @@ func (wg *WriteGate) submit(ctx context.Context, w groupcommit.Write) (res comma
 		stageContent: {
 			a.awaitSchemas,    // waits until the schemas that precede the write are known
 			a.validateValues,  // Steps.Schemas
+			a.rememberIfEarly, // keeps a delayed request from creating a session that its client has given up
 			a.reserveShares,   // Steps.Shares
 			a.revokeIfForeign, // protects the locks of a session that another token destroys
 		},
 		stageLocks: {
 			a.yieldToRestore,   // keeps the locks still while a restore carries them over
 			a.enforceLockPause, // refuses to grant or confirm a lock that is in doubt
-			a.prepareRelease,   // pauses the locks of a mirror that the write releases
+			a.prepareRecovery,  // pauses locks before a jump of revisions or the release of a mirror
 		},
 		stageCommit: {
 			a.awaitTurn,        // lets large writes, restores and changes of restrictions in one at a time
-			a.enableRules,      // raises the cluster's level if the write needs newer rules
+			a.enableRules,      // raises the cluster's protocol version if the write needs newer rules
 			a.reserveRoom,      // waits for the disk space that deletes take
 			a.commit,           // joins a group commit, which makes the last checks in AdmitWrite
 			a.withholdLostLock, // keeps a stored result from confirming a lock that is in doubt

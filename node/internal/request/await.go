@@ -32,7 +32,7 @@ func (pr *Proposer) AwaitWrite(ctx context.Context, res command.Result) bool {
 	defer cancel()
 	p, err := ReadIndex{Index: res.Entry, LeaderTerm: res.Term, Leader: pr.cluster.LeaderID()}, error(nil)
 	if p.Index == 0 { // the leader did not name the entry, so use its commit index
-		p, err = pr.reads.ReadIndex(short, true)
+		p, err = pr.reads.ReadIndex(short)
 	}
 	if err == nil {
 		err = pr.reads.Await(short, p)

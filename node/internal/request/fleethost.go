@@ -37,7 +37,7 @@ func (h *FleetHost) AnySiteTimeout(base time.Duration) time.Duration {
 
 // RetryIfLost translates the error of an idempotent call to the leader, so that the Router repeats a lost one.
 func (h *FleetHost) RetryIfLost(leader string, err error) error {
-	return core.RetryIfLost(h.Router.ExplainEdgeCall(leader, err))
+	return core.RetryIfLost(core.ExplainEdgeCall(err))
 }
 
 // Commit calls CommitIfUnchanged for this node.

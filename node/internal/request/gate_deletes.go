@@ -196,9 +196,9 @@ func (wg *WriteGate) checkRoomToDelete(need uint64, advice string) error {
 
 // ExpireSession destroys a session whose TTL has run out, if this node still leads in term.
 func (wg *WriteGate) ExpireSession(term uint64, id string) error {
-	c := &command.SessionDestroy{ID: id, Expired: wg.state.HasUsedLevel(command.LevelFleets)}
+	c := &command.SessionDestroy{ID: id, Expired: wg.state.HasUsedProtocol(command.ProtocolFleets)}
 	if c.Expired { // the session may hold a place in a semaphore
-		if err := wg.raiseLevel(wg.Ctx, term, useLockRules); err != nil {
+		if err := wg.raiseProtocol(wg.Ctx, term, useLockRules); err != nil {
 			return err
 		}
 	}

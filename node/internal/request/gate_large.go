@@ -22,9 +22,11 @@ const (
 	// largeResponse is the estimated response size, in bytes, at which a write must wait for its
 	// turn.
 	largeResponse = 1 << 20
+	// A deploy must wait for its turn if it has largeDeploy bytes, or largeTree keys.
+	largeDeploy = 1 << 20
 )
 
-var errNoTurn = command.ErrBusy.With("large deletes and transactions run one at a time; this one timed out waiting, and nothing was written")
+var errNoTurn = command.ErrBusy.With("large deletes, deploys and transactions run one at a time; this one timed out waiting, and nothing was written")
 
 // awaitTurn waits for the turn of a large write, a restore or a change of restrictions. It returns
 // command.ErrAnswerTooLarge for a write that would return too much data.
@@ -33,7 +35,9 @@ func (a *admission) awaitTurn() error {
 	if w.Restricts || w.Restore != "" {
 		return a.awaitRestrictionsTurn()
 	}
-	if w.Trees == nil {
+	deploy, isDeploy := w.Command.(*command.Deploy)
+	deploysMuch := isDeploy && (len(deploy.Keys.Ops) >= largeTree || len(w.Encoded) >= largeDeploy)
+	if w.Trees == nil && !deploysMuch {
 		return nil
 	}
 	deletes, answer, err := a.cost(w.Trees)
@@ -43,7 +47,7 @@ func (a *admission) awaitTurn() error {
 		return err
 	case answer > command.MaxAnswer && !core.HasResultOf(a.state, w.Once):
 		return command.ErrAnswerTooLarge
-	case deletes < largeTree && answer < largeResponse:
+	case deletes < largeTree && answer < largeResponse && !deploysMuch:
 		return nil
 	}
 	turn, cancel := a.w.UntilExpiry(a.ctx)

@@ -8,7 +8,6 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/mirrorscope"
-	"github.com/holdfast-db/holdfast/internal/recovery"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
@@ -25,7 +24,7 @@ func (a *admission) prepareRelease() error {
 	if set == nil {
 		return nil
 	}
-	if err := a.pauseReleasedLocks(set); err != nil {
+	if err := a.pauseReleasedLocks(&set.Mirror); err != nil {
 		return err
 	}
 	return a.recordReleased(set.Mirror.ID)
@@ -59,9 +58,9 @@ func (wg *WriteGate) recordReleased(id string) error {
 	return nil
 }
 
-// pauseReleasedLocks pauses the locks on a mirror's keys, because the source may have granted them.
-func (wg *WriteGate) pauseReleasedLocks(set *command.MirrorSet) error {
-	m := &set.Mirror
+// pauseReleasedLocks pauses the locks on a mirror's keys, because the source may have granted them. Only an
+// operator ends that pause.
+func (wg *WriteGate) pauseReleasedLocks(m *command.Mirror) error {
 	clock := wg.cluster.Tenure()
 	if clock == nil {
 		return command.ErrNotLeader
@@ -71,8 +70,7 @@ func (wg *WriteGate) pauseReleasedLocks(set *command.MirrorSet) error {
 		return err
 	}
 	now := clock.Now()
-	until := recovery.PauseFor(recovery.Evidence{Longest: length, Strict: set.PauseLocks}).End(now)
-	keys := command.PausedKeys{Key: []byte(m.Prefix), IsPrefix: true, Except: m.Except, Until: until}
+	keys := command.PausedKeys{Key: []byte(m.Prefix), IsPrefix: true, Except: m.Except, Until: command.Never}
 	var full error
 	_, err = wg.UpdateLockPause(func(_ command.View, p *command.LockPause) bool {
 		if slices.ContainsFunc(p.Keys, func(k command.PausedKeys) bool {

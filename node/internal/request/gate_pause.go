@@ -13,8 +13,8 @@ import (
 )
 
 // enforceLockPause refuses a write that acquires or relies on a lock that is in doubt, because of a command.LockPause
-// or during the wait for the witnesses of a rollback. If the write may proceed, it first makes sure that later pauses
-// cover its sessions. It also refuses to confirm a lost lock to a retry; see replayUnconfirmed.
+// or during the wait for the witnesses of a disk revert. It also refuses to confirm a lost lock to a retry; see
+// replayUnconfirmed.
 func (a *admission) enforceLockPause() error {
 	a.replays = false
 	c := a.w.Command
@@ -34,19 +34,19 @@ func (a *admission) enforceLockPause() error {
 		return command.ErrLocksUndecided
 	}
 
-	var left, giveUp time.Duration
+	var left time.Duration
 	var expired []command.TxnError
 	var acquired map[string]string
 	repeated, lost := core.HasResultOf(a.state, a.w.Once), false
 	if repeated {
 		acquired = core.AcquiredLocks(c)
 	}
-	p, err := a.UpdateLockPause(func(view command.View, p *command.LockPause) bool {
+	_, err = a.UpdateLockPause(func(view command.View, p *command.LockPause) bool {
 		now := clock.Now()
 		if MaintainLockPause(view, p, now) {
 			return true
 		}
-		left, giveUp, expired = examineLocks(view, c, p, now)
+		left, expired = examineLocks(view, c, p, now)
 		for key, session := range acquired {
 			rec, _ := view.Get(key) // a lock that cannot be read is not confirmed
 			lost = lost || rec.Session != session
@@ -61,16 +61,14 @@ func (a *admission) enforceLockPause() error {
 		return a.replayUnconfirmed()
 	case refused:
 		return a.refuseLock(c, left, expired)
-	case giveUp > max(p.Recent, command.MinLockPause):
-		return a.recordGiveUpTime(a.ctx, giveUp, clock.Now())
 	}
 	return nil
 }
 
 // continuesAfterCleanStop reports whether c need not wait for witnesses, because it gives no lock a new holder, this
-// node was stopped cleanly, and nothing points to a rollback so far.
+// node was stopped cleanly, and nothing points to a disk revert so far.
 func (wg *WriteGate) continuesAfterCleanStop(c command.Command) bool {
-	if wg.witnesses.IsWaitOver() || wg.witnesses.suspectsRollback() || !wg.state.WasClosed() {
+	if wg.witnesses.IsWaitOver() || wg.witnesses.suspectsLostWrites() || !wg.state.WasClosed() {
 		return false
 	}
 	view, err := wg.state.View()
@@ -173,9 +171,9 @@ func listsHolders(op *command.TxnOp) bool {
 	return (op.Verb == command.VerbSet || op.Verb == command.VerbCAS) && strings.HasSuffix(op.Key, command.SemaphoreSuffix)
 }
 
-// examineLocks returns for how long p keeps c from using its locks and semaphores, the longest Session.GiveUpTime
-// of the sessions that would acquire locks, and the operations that rely on a holder that p expires.
-func examineLocks(view command.View, c command.Command, p *command.LockPause, now command.Stamp) (left, giveUp time.Duration, expired []command.TxnError) {
+// examineLocks returns for how long p keeps c from using its locks and semaphores, and the operations that rely on
+// a holder that p expires.
+func examineLocks(view command.View, c command.Command, p *command.LockPause, now command.Stamp) (left time.Duration, expired []command.TxnError) {
 	i := -1
 	for op := range command.Ops(c) {
 		i++
@@ -189,7 +187,7 @@ func examineLocks(view command.View, c command.Command, p *command.LockPause, no
 		}
 		s, _ := view.Session(op.Session) // the state machine rejects a session that it cannot find
 		if op.Verb == command.VerbLock {
-			left, giveUp = max(left, rest), max(giveUp, s.GiveUpTime())
+			left = max(left, rest)
 		}
 		if rec, _ := view.Get(op.Key); rec.Session == op.Session && op.Session != "" {
 			left = max(left, rest)
@@ -204,7 +202,7 @@ func examineLocks(view command.View, c command.Command, p *command.LockPause, no
 			}
 		}
 	}
-	return left, giveUp, expired
+	return left, expired
 }
 
 // addsHolder reports whether a new list of a semaphore's holders may name a contender that the current one

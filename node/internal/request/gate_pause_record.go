@@ -1,9 +1,6 @@
 package request
 
 import (
-	"context"
-	"time"
-
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
@@ -43,22 +40,16 @@ func (wg *WriteGate) StartedLockPause(clock *core.ClusterTime) (command.LockPaus
 }
 
 // MaintainLockPause starts or extends a pause that an operator has requested, or that a failed leader has left behind
-// with a restore, whose sessions must then expire. It also forgets the TTLs that are no longer in use.
-// It reports whether p has changed.
+// with a restore, whose sessions must then expire. It reports whether p has changed.
 func MaintainLockPause(view command.View, p *command.LockPause, now command.Stamp) bool {
 	switch {
 	case p.Uncarried:
 		p.Uncarried, p.ExpireThrough = false, view.Revision()
+		p.WithholdAll()
 	case p.Length > 0 && p.Until == 0:
 		p.Until = now + command.Stamp(p.Length)
 	case p.Extension > 0:
 		p.Length, p.Until, p.Extension = max(p.Length, p.Extension), max(p.Until, now+command.Stamp(p.Extension)), 0
-	case p.NeedsReview(now):
-		var live time.Duration
-		if view.Sessions(func(s command.Session) bool { live = max(live, s.GiveUpTime()); return true }) != nil {
-			live = p.Longest // a session that cannot be read may have any TTL
-		}
-		p.Forget(live, now)
 	default:
 		return false
 	}
@@ -80,20 +71,16 @@ func (wg *WriteGate) CheckRenewable(s command.Session) error {
 	return err
 }
 
-// recordGiveUpTime calls LockPause.Remember, and gives the journals a moment to store a new maximum. A rebuild
-// then covers the holder even if it loses the lock itself.
-func (wg *WriteGate) recordGiveUpTime(ctx context.Context, giveUp time.Duration, now command.Stamp) error {
-	var raised bool
-	if _, err := wg.UpdateLockPause(func(_ command.View, p *command.LockPause) bool {
-		raised = raised || giveUp > p.Longest
-		return p.Remember(giveUp, now)
-	}); err != nil || !raised {
-		return err
+// prepareRecovery pauses locks before a jump of revisions or the release of a mirror. The state machine's own pause
+// after a jump is timed, but it keeps a longer one.
+func (a *admission) prepareRecovery() error {
+	if _, jumps := a.w.Command.(*command.AdvanceRevision); !jumps {
+		return a.prepareRelease()
 	}
-	wg.Log.Info("a lock has a longer TTL and lock-delay than any recent one; a recovery will pause locks for that long, unless it uses older data",
-		"pause", giveUp)
-	ctx, cancel := context.WithTimeout(ctx, wg.Cfg.Wait/4)
-	defer cancel()
-	wg.journals.FlushJournals(ctx, 0)
-	return nil
+	_, err := a.UpdateLockPause(func(_ command.View, p *command.LockPause) bool {
+		timed := p.Until < command.Never
+		p.WithholdAll()
+		return timed
+	})
+	return err
 }

@@ -13,7 +13,7 @@ func (a *admission) revokeIfForeign() error {
 	destroy, ok := w.Command.(*command.SessionDestroy)
 	caller := fair.UserOf(w.Author).Owner
 	plainDestroy := ok && !destroy.Revoke
-	if !plainDestroy || caller == 0 || w.Once != "" || a.state.Level() < command.LevelFleets {
+	if !plainDestroy || caller == 0 || w.Once != "" {
 		return nil
 	}
 	s, creator, err := a.state.SessionWithCreator(destroy.ID) // the state machine reports an unreadable session
@@ -23,7 +23,7 @@ func (a *admission) revokeIfForeign() error {
 		return nil
 	}
 	if p, _, err := command.DecodeProposal(w.Encoded); err == nil {
-		p.Command = &command.SessionDestroy{ID: destroy.ID, Revoke: true, OnlyQueued: a.state.Level() >= command.LevelLockRules}
+		p.Command = &command.SessionDestroy{ID: destroy.ID, Revoke: true, OnlyQueued: true}
 		Amend(w, &p)
 	}
 	return nil

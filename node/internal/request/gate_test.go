@@ -25,7 +25,7 @@ type treeState struct {
 }
 
 func (s *treeState) View() (command.View, error) { return s.view, nil }
-func (s *treeState) HasUsedLevel(uint32) bool    { return true }
+func (s *treeState) HasUsedProtocol(uint32) bool { return true }
 func (s *treeState) Flush(context.Context) error { s.flushed++; return nil }
 
 type treeView struct {
@@ -92,19 +92,19 @@ func TestWriteGate_AdmitsLargeWritesOneAtATime(t *testing.T) {
 	}
 }
 
-// atLevel is the state of a cluster whose oldest member has the given protocol version.
-type atLevel struct {
+// atProtocol is the state of a cluster whose oldest member has the given protocol version.
+type atProtocol struct {
 	core.State
-	level uint32
+	protocol uint32
 }
 
-func (s atLevel) Level() uint32 { return s.level }
+func (s atProtocol) Protocol() uint32 { return s.protocol }
 
 func TestWriteGate_RejectsACommandThatAMemberCannotDecode(t *testing.T) {
-	gate := WriteGate{Env: coretest.Env(core.Config{}), state: atLevel{level: 4}, disk: roomyDisk{}}
-	for level, want := range map[uint32]error{0: nil, 4: nil, 5: command.ErrCommandLevel} {
-		if err := gate.AdmitWrite(groupcommit.Write{Level: level}); !errors.Is(err, want) {
-			t.Errorf("a command of level %d: %v, want %v", level, err, want)
+	gate := WriteGate{Env: coretest.Env(core.Config{}), state: atProtocol{protocol: 4}, disk: roomyDisk{}}
+	for protocol, want := range map[uint32]error{0: nil, 4: nil, 5: command.ErrCommandLevel} {
+		if err := gate.AdmitWrite(groupcommit.Write{Protocol: protocol}); !errors.Is(err, want) {
+			t.Errorf("a command of protocol version %d: %v, want %v", protocol, err, want)
 		}
 	}
 }

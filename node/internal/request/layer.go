@@ -21,7 +21,7 @@ type Layer struct {
 	Reads      Reader      // confirms leadership, and waits for the read index
 	Authorizer Authorizer  // applies site policies and ACLs to forwarded requests
 	Tasks      TaskLeases  // assigns background tasks to nodes
-	Witnesses  WitnessGate // holds back locks while a rollback may come to light
+	Witnesses  WitnessGate // holds back locks while a disk revert may come to light
 	Tracer     WriteTracer // records the spans of traced writes
 	Gate       WriteGate   // admits writes to the log, step by step
 	Writes     Proposer    // sends writes to the leader, and resolves lost responses

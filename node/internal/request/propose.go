@@ -163,9 +163,6 @@ func notWritten(err error) error {
 // command is forwarded, the leader replaces this author with the author that it has verified
 // itself.
 func (pr *Proposer) ownAuthor(ctx context.Context, c command.Command) []byte {
-	if pr.state.Level() < command.LevelTokens {
-		return nil // some member does not support authors
-	}
 	rules, err := pr.authorizer.CurrentSiteRules()
 	if err != nil {
 		rules = &SiteRules{}
@@ -210,7 +207,7 @@ func (pr *Proposer) sendToLeader(ctx context.Context, tracked *pending.Write, w 
 	switch {
 	case errors.Is(err, command.ErrOutcomeUnknown):
 	case errors.Is(err, command.ErrInvalidCommand): // an older leader cannot decode a newer write
-		err = cmp.Or(checkLevel(pr.state, w.Level), err)
+		err = cmp.Or(checkProtocol(pr.state, w.Protocol), err)
 	case errors.Is(err, command.ErrPeer):
 		err = command.ErrOutcomeUnknown.With("%v", err)
 	case errors.Is(err, context.Canceled) && ctx.Err() == nil:
@@ -270,7 +267,7 @@ func (pr *Proposer) authorizeProposal(ctx context.Context, from command.Hello, w
 			from.Name)
 	}
 	w.Author = author
-	if verified := author.Encode(); !bytes.Equal(verified, p.Author) && pr.state.Level() >= command.LevelTokens {
+	if verified := author.Encode(); !bytes.Equal(verified, p.Author) {
 		p.Author = verified
 		w.Encoded = command.AppendProposal(nil, &p)
 	}
@@ -307,7 +304,7 @@ func (pr *Proposer) commitForwarded(ctx context.Context, from command.Hello, w g
 func describe(w *groupcommit.Write, c command.Command) {
 	t := command.TraitsOf(c)
 	w.Grows, w.Adds = t.Growth == command.GrowsData, t.Growth != command.GrowsNothing
-	w.Ends, w.Once, w.Level = t.EndsSession, t.OnceKey, t.Level
+	w.Ends, w.Once, w.Protocol = t.EndsSession, t.OnceKey, t.Protocol
 	c = core.WithoutOnce(c) // cost needs the transaction itself
 	w.Command, w.Restricts = c, changesRestrictions(c)
 	if restore, ok := c.(*command.Restore); ok {

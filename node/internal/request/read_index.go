@@ -28,8 +28,7 @@ import (
 
 // LeadershipProof is the result of a successful leadership round.
 type LeadershipProof struct {
-	Term  uint64
-	began core.Instant
+	Term uint64
 	// The field by lists the voters that were the first to confirm this node's leadership. The
 	// field allAsked is the time of the last round that asked every voter.
 	by       []string
@@ -54,35 +53,26 @@ type Reader struct {
 	IndexRequests atomic.Uint64 // see node.Counts
 	RoundCount    atomic.Uint64 // likewise
 	rounds        flight.Group[LeadershipProof]
-	lastProof     atomic.Pointer[LeadershipProof] // nil while not leading
+	lastProof     atomic.Pointer[LeadershipProof] // only tells which voters to ask first
 	readAsks      flight.Group[ReadIndex]
-	leaseAsks     flight.Group[ReadIndex]
 }
 
 // IndexReader is the part of Reader that other components use to catch up with the leader.
 type IndexReader interface {
 	Await(ctx context.Context, p ReadIndex) error
-	ReadIndex(ctx context.Context, lease bool) (ReadIndex, error)
+	ReadIndex(ctx context.Context) (ReadIndex, error)
 }
 
 // ProveLeadership returns the result of a round in which a majority of the voters confirmed this
-// node's leadership. The round started after the call or, if lease is true, at most Config.Lease
-// before the call. ProveLeadership returns command.ErrNotLeader if the leadership is not confirmed.
-func (rd *Reader) ProveLeadership(ctx context.Context, lease bool) (LeadershipProof, error) {
-	if lease {
-		if c := rd.lastProof.Load(); c != nil && c.Term == rd.cluster.CurrentTerm() && c.began.Age(core.Now(rd.Cfg.Clock)) <= rd.Cfg.Lease {
-			return *c, nil
-		}
-	}
+// node's leadership. The round started after the call.
+// ProveLeadership returns command.ErrNotLeader if the leadership is not confirmed.
+func (rd *Reader) ProveLeadership(ctx context.Context) (LeadershipProof, error) {
 	return rd.rounds.Do(ctx, rd.confirmRound)
 }
 
-// DropProof ends the read lease when this node stops leading.
-func (rd *Reader) DropProof() { rd.lastProof.Store(nil) }
-
 // confirmRound runs one leadership round.
 func (rd *Reader) confirmRound() (LeadershipProof, error) {
-	c := LeadershipProof{began: core.Now(rd.Cfg.Clock), Term: rd.fsm.Term()}
+	c := LeadershipProof{Term: rd.fsm.Term()}
 	if !rd.cluster.Leads(c.Term) {
 		return c, command.ErrNotLeader
 	}
@@ -130,9 +120,9 @@ func (rd *Reader) gatherTerms(ctx context.Context, c *LeadershipProof, voters []
 	}
 
 	var unasked []string
-	last := rd.lastProof.Load()
+	began, last := core.Now(rd.Cfg.Clock), rd.lastProof.Load()
 	for _, id := range voters {
-		if last != nil && last.allAsked.Age(c.began) < askAllEvery && slices.Contains(last.by, id) {
+		if last != nil && last.allAsked.Age(began) < askAllEvery && slices.Contains(last.by, id) {
 			c.allAsked = last.allAsked
 			ask(id)
 		} else {
@@ -144,7 +134,7 @@ func (rd *Reader) gatherTerms(ctx context.Context, c *LeadershipProof, voters []
 		for _, id := range unasked {
 			ask(id)
 		}
-		unasked, c.allAsked = nil, c.began
+		unasked, c.allAsked = nil, began
 	}
 	var hedge <-chan time.Time
 	if len(voters)-len(unasked) < need {
@@ -226,22 +216,18 @@ type ReadIndex struct {
 	AsOf core.Instant
 }
 
-// ReadIndex asks the leader for the index that a read must wait for with [Reader.Await]. If lease is
-// false, the leader confirms its leadership after the request has arrived, so the read is
-// linearizable. If lease is true, the leader may reuse a confirmation that began up to Config.Lease
-// ago. Concurrent callers on one node share one request.
+// ReadIndex asks the leader for the index that a read must wait for with [Reader.Await]. The leader
+// confirms its leadership after the request has arrived, so the read is linearizable.
+// Concurrent callers on one node share one request.
 //
 // ReadIndex waits up to Config.Wait for a leader, and then returns command.ErrNoLeader.
-func (rd *Reader) ReadIndex(ctx context.Context, lease bool) (ReadIndex, error) {
+func (rd *Reader) ReadIndex(ctx context.Context) (ReadIndex, error) {
 	var p ReadIndex
 	err := rd.router.WithLeader(ctx, func(ctx context.Context, leader string) (err error) {
-		switch {
-		case leader == rd.ID:
-			p, err = rd.LocalIndex(ctx, lease)
-		case lease:
-			p, err = rd.leaseAsks.Do(ctx, func() (ReadIndex, error) { return rd.remoteReadIndex(peerproto.MethodLeaseIndex) })
-		default:
-			p, err = rd.readAsks.Do(ctx, func() (ReadIndex, error) { return rd.remoteReadIndex(peerproto.MethodReadIndex) })
+		if leader == rd.ID {
+			p, err = rd.LocalIndex(ctx)
+		} else {
+			p, err = rd.readAsks.Do(ctx, rd.remoteReadIndex)
 		}
 		return core.RetryIfLost(err)
 	})
@@ -254,12 +240,6 @@ func (rd *Reader) ReadIndex(ctx context.Context, lease bool) (ReadIndex, error) 
 // because the voters' disks may have been rolled back. Await returns command.ErrDiverged if the
 // states differ.
 func (rd *Reader) Await(ctx context.Context, p ReadIndex) error {
-	if c := rd.cluster; rd.state.Level() < command.LevelLockRules && c.CommitIndex() < p.Index && p.Index <= c.LastIndex() {
-		remoteLeader := p.Leader != "" && p.Leader != rd.ID
-		if remoteLeader && c.LeaderID() == p.Leader && c.CurrentTerm() == p.LeaderTerm {
-			rd.transport.InjectCommit(p.Leader, p.LeaderTerm, p.Index) // a leader of an earlier release sends no commit notices
-		}
-	}
 	if err := rd.state.WaitApplied(ctx, p.Index); err != nil {
 		return err
 	}
@@ -267,7 +247,7 @@ func (rd *Reader) Await(ctx context.Context, p ReadIndex) error {
 }
 
 // LocalIndex implements ReadIndex on the leader.
-func (rd *Reader) LocalIndex(ctx context.Context, lease bool) (ReadIndex, error) {
+func (rd *Reader) LocalIndex(ctx context.Context) (ReadIndex, error) {
 	p := ReadIndex{Leader: rd.ID, AsOf: core.Now(rd.Cfg.Clock)}
 	term := rd.fsm.Term()
 	if !rd.cluster.Leads(term) {
@@ -282,7 +262,7 @@ func (rd *Reader) LocalIndex(ctx context.Context, lease bool) (ReadIndex, error)
 	// cannot hang. The term's first command has been applied, and only commands and configurations
 	// follow it, because Holdfast never calls raft.Barrier.
 	p.Index = rd.cluster.CommitIndex()
-	c, err := rd.ProveLeadership(ctx, lease)
+	c, err := rd.ProveLeadership(ctx)
 	if err != nil {
 		return ReadIndex{}, err
 	}
@@ -290,17 +270,14 @@ func (rd *Reader) LocalIndex(ctx context.Context, lease bool) (ReadIndex, error)
 		return ReadIndex{}, command.ErrNotLeader
 	}
 	p.LeaderTerm = term
-	if c.began.Monotonic < p.AsOf.Monotonic {
-		p.AsOf = c.began
-	}
 	return p, nil
 }
 
 // remoteReadIndex requests the read index from the leader. Several callers share the request, so it
 // uses the node's context instead of any caller's.
-func (rd *Reader) remoteReadIndex(method uint8) (ReadIndex, error) {
+func (rd *Reader) remoteReadIndex() (ReadIndex, error) {
 	rd.IndexRequests.Add(1)
-	p, _, err := rd.RemoteIndex(rd.Ctx, method, nil)
+	p, _, err := rd.RemoteIndex(rd.Ctx, peerproto.MethodReadIndex, nil)
 	return p, err
 }
 
@@ -329,13 +306,13 @@ func (rd *Reader) RemoteIndex(parent context.Context, method uint8, req []byte) 
 			why := fmt.Sprintf("%s has applied entry %d, but the cluster has only reached entry %d", rd.Cfg.Self.Name, had, p.Index)
 			return ReadIndex{}, nil, rd.fence.MarkAhead(why)
 		}
-		// This node has applied more than the returned index. With a lease, the response may have
-		// come from a leader that was just replaced, so ask again without a lease.
+		// This node has applied more than the returned index. A leader of protocol 10 may answer a
+		// probe just after it was replaced, so ask again with a request that it must confirm.
 		p, _, err = rd.RemoteIndex(parent, peerproto.MethodReadIndex, nil)
 		return p, rest, err
 	}
 	p.Leader = leader
-	// The variable age is an upper bound on how long before its response the leader started
+	// The variable age is an upper bound on how long before its response a leader of protocol 10 started
 	// confirming its leadership. The leader responded after the request was sent. Subtracting age
 	// from the send time can therefore make AsOf too early, but never too late.
 	p.AsOf = sent.Before(age)
@@ -344,25 +321,21 @@ func (rd *Reader) RemoteIndex(parent context.Context, method uint8, req []byte) 
 
 // AnswerIndex serves MethodReadIndex and MethodLeaseIndex on the leader. The caller is about to
 // wait for the index, so any entries that are being batched for it are sent immediately.
-func (rd *Reader) AnswerIndex(ctx context.Context, from string, lease bool) ([]byte, error) {
+func (rd *Reader) AnswerIndex(ctx context.Context, from string) ([]byte, error) {
 	rd.transport.Hurry(from)
-	arrived := core.Now(rd.Cfg.Clock)
-	p, err := rd.LocalIndex(ctx, lease)
+	p, err := rd.LocalIndex(ctx)
 	if err != nil {
 		return nil, err
 	}
-	age := max(arrived.Monotonic-p.AsOf.Monotonic, 0)
-	if age > 0 {
-		age = p.AsOf.Age(core.Now(rd.Cfg.Clock))
-	}
 	b := make([]byte, 0, ReadIndexSize)
-	for _, v := range []uint64{p.Index, p.LeaderTerm, uint64(age)} {
+	for _, v := range []uint64{p.Index, p.LeaderTerm, 0} {
 		b = binary.BigEndian.AppendUint64(b, v)
 	}
 	return b, nil
 }
 
-// ReadIndexSize is the size of an encoded read index: the index, the term and the age of the proof.
+// ReadIndexSize is the size of an encoded read index: the index, the term and the age of the proof,
+// which is 0 unless a leader of protocol 10 has reused an earlier round.
 const ReadIndexSize = 24
 
 func decodeReadIndex(b []byte) (p ReadIndex, age time.Duration, rest []byte, err error) {

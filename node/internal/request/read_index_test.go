@@ -25,10 +25,10 @@ func TestReader_NeedsAMajorityOfVotersInItsOwnTerm(t *testing.T) {
 		n.SetMember(coretest.Learner("l1", "east"))
 		for _, terms := range []map[string]uint64{{"l1": 1}, {"n2": 0}, {"n2": 2}} {
 			inTerms(n, terms)
-			coretest.Is(t, coretest.Err(l.Reads.LocalIndex(t.Context(), false)), command.ErrNotLeader)
+			coretest.Is(t, coretest.Err(l.Reads.LocalIndex(t.Context())), command.ErrNotLeader)
 		}
 		inTerms(n, map[string]uint64{"n3": 1})
-		coretest.Must(t, coretest.Err(l.Reads.LocalIndex(t.Context(), false)))
+		coretest.Must(t, coretest.Err(l.Reads.LocalIndex(t.Context())))
 	})
 }
 
@@ -41,45 +41,39 @@ func TestReader_IgnoresAConfirmationByAnotherNodeAtAVotersAddress(t *testing.T) 
 	})
 }
 
-func TestReader_ReusesARoundOnlyWithinTheLease(t *testing.T) {
+func TestReader_NeverReusesARound(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		inTerms(n, map[string]uint64{"n2": 1})
-		first, err := l.Reads.LocalIndex(t.Context(), true)
-		coretest.Must(t, err)
+		coretest.Must(t, coretest.Err(l.Reads.LocalIndex(t.Context())))
 		inTerms(n, nil)
-		coretest.Advance(n.Cfg.Lease)
-		leased, err := l.Reads.LocalIndex(t.Context(), true)
-		coretest.Must(t, err)
-		coretest.Equal(t, "time of the proof", leased.AsOf, first.AsOf)
-		coretest.Is(t, coretest.Err(l.Reads.LocalIndex(t.Context(), false)), command.ErrNotLeader)
-		coretest.Advance(time.Millisecond)
-		coretest.Is(t, coretest.Err(l.Reads.LocalIndex(t.Context(), true)), command.ErrNotLeader)
+		coretest.Is(t, coretest.Err(l.Reads.LocalIndex(t.Context())), command.ErrNotLeader)
 	})
 }
 
 func TestReader_DatesARemoteIndexFromItsRequest(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		const age = 50 * time.Millisecond
-		n.Transport.Handle(peerproto.MethodLeaseIndex, func(ctx context.Context, to string, req []byte) ([]byte, error) {
+		n.Transport.Handle(peerproto.MethodReadIndex, func(ctx context.Context, to string, req []byte) ([]byte, error) {
 			time.Sleep(time.Second / 2)
 			return numbers(100, 2, uint64(age)), nil
 		})
 		sent := n.Cfg.Clock.Monotonic()
-		p, err := l.Reads.ReadIndex(t.Context(), true)
+		p, err := l.Reads.ReadIndex(t.Context())
 		coretest.Must(t, err)
 		coretest.Equal(t, "time of the proof", p.AsOf.Monotonic, sent-age)
 	}, coretest.AsLearner)
 }
 
-func TestReader_TakesOnlyAConfirmedIndexAsProofOfARollback(t *testing.T) {
+func TestReader_TakesOnlyAConfirmedIndexAsProofOfARevert(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		applied := n.Raft.AppliedIndex()
-		n.Transport.Respond(peerproto.MethodLeaseIndex, numbers(applied-1, 2, 0))
+		n.Transport.Respond(peerproto.MethodProbe, numbers(applied-1, 2, 0))
 		n.Transport.Respond(peerproto.MethodReadIndex, numbers(applied, 2, 0))
-		coretest.Must(t, coretest.Err(l.Reads.ReadIndex(t.Context(), true)))
+		_, _, err := l.Reads.RemoteIndex(t.Context(), peerproto.MethodProbe, nil)
+		coretest.Must(t, err)
 		coretest.Must(t, n.Facts.FencedOff())
 		n.Transport.Respond(peerproto.MethodReadIndex, numbers(applied-1, 2, 0))
-		coretest.Is(t, coretest.Err(l.Reads.ReadIndex(t.Context(), true)), command.ErrAhead)
+		coretest.Is(t, coretest.Err(l.Reads.ReadIndex(t.Context())), command.ErrAhead)
 		coretest.Is(t, n.Facts.FencedOff(), command.ErrAhead)
 	}, coretest.AsLearner)
 }

@@ -77,7 +77,7 @@ func endSpan(span trace.Span, err error) {
 
 // forward sends a proposal to the leader, within a "forward" span if the write is traced.
 func (wt *WriteTracer) forward(ctx context.Context, leader string, req []byte) ([]byte, error) {
-	if !wt.traced(ctx) || wt.state.Level() < command.LevelTraces {
+	if !wt.traced(ctx) {
 		return wt.router.CallMember(ctx, leader, peerproto.MethodPropose, req)
 	}
 	_, span := wt.Cfg.Tracer.Start(ctx, "forward", trace.WithSpanKind(trace.SpanKindClient), trace.WithAttributes(attribute.String("holdfast.leader", leader)))
@@ -110,7 +110,7 @@ func (wt *WriteTracer) endCommit(span trace.Span, term uint64, res command.Resul
 func (wt *WriteTracer) announceTrace(parent trace.SpanContext, index uint64) {
 	req := binary.BigEndian.AppendUint64(appendSpan(nil, parent), index)
 	for _, m := range wt.state.Members() {
-		if m.Level < command.LevelTraces || !wt.beginNotice(m.ID) {
+		if !wt.beginNotice(m.ID) {
 			continue
 		}
 		go func() {

@@ -13,7 +13,7 @@ import (
 // covers the longest delay between an edge's attempts to connect, and the start of the backup's writer.
 const WitnessWait = 8 * time.Second
 
-// WitnessGate holds back locks while a rollback may still come to light. The rollback detector publishes its progress
+// WitnessGate holds back locks while a disk revert may still come to light. The detector of lost writes publishes its progress
 // here, and serves the requests of the locks that must wait.
 type WitnessGate struct {
 	*core.Env
@@ -30,16 +30,16 @@ type WitnessGate struct {
 	Requests chan witnessRequest
 }
 
-// witnessRequest asks the rollback detector whether a lock may be granted. The channel has room for the response.
+// witnessRequest asks the detector of lost writes whether a lock may be granted. The channel has room for the response.
 type witnessRequest struct {
 	Ctx      context.Context
 	MayGrant chan bool
 }
 
 // awaitWitnesses runs on the leader before it grants a lock. It waits until the witnesses have had their
-// chance to reveal a rollback, and for any jump in progress. It reports whether the lock may be granted.
+// chance to reveal a disk revert, and for any jump in progress. It reports whether the lock may be granted.
 func (wi *WitnessGate) awaitWitnesses(ctx context.Context) bool {
-	if wi.IsWaitOver() && !wi.suspectsRollback() {
+	if wi.IsWaitOver() && !wi.suspectsLostWrites() {
 		return true
 	}
 	r := witnessRequest{ctx, make(chan bool, 1)}
@@ -52,10 +52,12 @@ func (wi *WitnessGate) awaitWitnesses(ctx context.Context) bool {
 	return false
 }
 
-// suspectsRollback reports whether a peer may be ahead of this node, or a jump is in progress.
-func (wi *WitnessGate) suspectsRollback() bool { return wi.PeerAhead.Load() != nil || len(wi.Turn) > 0 }
+// suspectsLostWrites reports whether a peer may be ahead of this node, or a jump is in progress.
+func (wi *WitnessGate) suspectsLostWrites() bool {
+	return wi.PeerAhead.Load() != nil || len(wi.Turn) > 0
+}
 
-// IsWaitOver reports whether the witnesses have had enough time to report a rollback.
+// IsWaitOver reports whether the witnesses have had enough time to report a disk revert.
 func (wi *WitnessGate) IsWaitOver() bool {
 	return wi.WaitOver.Load() || wi.cluster.ServiceTime() >= WitnessWait
 }

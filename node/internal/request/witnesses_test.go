@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
 
-func TestWitnessGate_LeavesLocksToTheRollbackDetectorWhileAPeerIsAhead(t *testing.T) {
+func TestWitnessGate_LeavesLocksToTheLostWritesDetectorWhileAPeerIsAhead(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		coretest.Advance(WitnessWait)
 		session := newSession(n, "n1")

@@ -8,18 +8,18 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/lostwrites"
 	"github.com/holdfast-db/holdfast/node/internal/request"
-	"github.com/holdfast-db/holdfast/node/internal/rollback"
 	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
 // JournalAcks receives the journals' acknowledgements, and commits whatever follows from them.
 type JournalAcks struct {
 	*core.Env
-	router    *core.Router
-	tracker   *storage.JournalTracker
-	rollbacks *rollback.Detector
-	writes    *request.Proposer
+	router     *core.Router
+	tracker    *storage.JournalTracker
+	lostWrites *lostwrites.Detector
+	writes     *request.Proposer
 }
 
 // AckJournal tells the leader how much history the named journal has stored. It returns the highest
@@ -33,10 +33,10 @@ func (ja *JournalAcks) AckJournal(ctx context.Context, name string, ack command.
 func (ja *JournalAcks) AnswerAck(ctx context.Context, a storage.NamedAck) (wanted uint64, err error) {
 	if w := a.Ack.Abandoned; w != nil {
 		w.Name = a.Name
-		if err := cmp.Or(ja.rollbacks.CoverLocks(*w), ja.rollbacks.RestoreRequirements(*w)); err != nil {
+		if err := cmp.Or(ja.lostWrites.CoverLocks(*w), ja.lostWrites.RestoreRequirements(*w)); err != nil {
 			return 0, err
 		}
-		return 0, ja.rollbacks.RecordUnrecovered(*w, a.Ack.Coverage)
+		return 0, ja.lostWrites.RecordUnrecovered(*w, a.Ack.Coverage)
 	}
 	if err := ja.registerJournal(ctx, a.Name); err != nil {
 		return 0, err

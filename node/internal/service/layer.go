@@ -4,12 +4,12 @@ package service
 
 import (
 	"github.com/holdfast-db/holdfast/node/internal/core"
-	"github.com/holdfast-db/holdfast/node/internal/rollback"
+	"github.com/holdfast-db/holdfast/node/internal/lostwrites"
 )
 
 // Layer holds the components of this package, and those of all layers below it.
 type Layer struct {
-	rollback.Layer
+	lostwrites.Layer
 	Sessions   Sessions    // renews and expires sessions, and advances lock queues
 	Timekeeper Timekeeper  // keeps the cluster time between log entries
 	Expirer    Expirer     // deletes the keys whose TTL has run out
@@ -39,10 +39,10 @@ func (l *Layer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 		Env: e, state: p.State, group: l.Group, deletes: &l.Gate.Deletes, cluster: &l.Cluster, reports: &l.Reports,
 		guard: &l.Guard, gate: &l.Gate, journals: &l.Journals, disk: &l.Disk, restorer: &l.Restorer,
 	}
-	l.Acks = JournalAcks{Env: e, router: &l.Router, tracker: &l.Journals, writes: &l.Writes, rollbacks: &l.Rollbacks}
+	l.Acks = JournalAcks{Env: e, router: &l.Router, tracker: &l.Journals, writes: &l.Writes, lostWrites: &l.LostWrites}
 	l.Leadership = LeaderLoop{
 		Env: e, state: p.State, fsm: p.FSM, transport: p.Transport, group: l.Group, cluster: &l.Cluster,
-		reports: &l.Reports, verifier: &l.Verifier, reads: &l.Reads, raft: &l.Raft, handover: &l.Handover,
+		reports: &l.Reports, verifier: &l.Verifier, raft: &l.Raft, handover: &l.Handover,
 		timers: l.Sessions.Timers, keeper: &l.Timekeeper, pilots: &l.Pilots,
 	}
 }

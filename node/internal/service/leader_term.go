@@ -11,7 +11,6 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/handover"
 	"github.com/holdfast-db/holdfast/node/internal/replica"
-	"github.com/holdfast-db/holdfast/node/internal/request"
 	"github.com/holdfast-db/holdfast/node/internal/sessiontimer"
 )
 
@@ -26,7 +25,6 @@ type LeaderLoop struct {
 	cluster   *core.ClusterView
 	reports   *core.Reports
 	verifier  *replica.Verifier
-	reads     *request.Reader
 	keeper    *Timekeeper
 	raft      interface {
 		LeaderCh() <-chan bool
@@ -131,7 +129,6 @@ func (ld *LeaderLoop) endLeading() {
 	ld.timers.End()
 	ld.pilots.EndPilot()
 	ld.cluster.SetTenure(nil)
-	ld.reads.DropProof()
 	ld.transport.SetLeading(false)
 	ld.reports.Clear()
 	const event = "this node is no longer the leader"

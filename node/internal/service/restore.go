@@ -163,14 +163,14 @@ func (rs *Restorer) upToDate(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, request.RestoreTimeout, command.ErrBehind)
 	defer cancel()
 	for {
-		p, err := rs.reads.ReadIndex(ctx, false)
+		p, err := rs.reads.ReadIndex(ctx)
 		if err == nil {
 			err = rs.reads.Await(ctx, p)
 		}
 		switch {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case err == nil && rs.state.Level() == 0:
+		case err == nil && rs.state.Protocol() == 0:
 			_ = core.AwaitRetry(ctx) // the next iteration reports a cancellation
 		case !errors.Is(err, command.ErrNoLeader):
 			return err

@@ -20,22 +20,22 @@ type formingCluster struct {
 
 func (c *formingCluster) Await(context.Context, request.ReadIndex) error { return nil }
 
-func (c *formingCluster) ReadIndex(context.Context, bool) (request.ReadIndex, error) {
+func (c *formingCluster) ReadIndex(context.Context) (request.ReadIndex, error) {
 	c.reads++
 	return request.ReadIndex{}, nil
 }
 
-func (c *formingCluster) Level() uint32 {
+func (c *formingCluster) Protocol() uint32 {
 	if c.reads < 3 {
 		return 0
 	}
-	return command.Level
+	return command.Protocol
 }
 
 func TestRestore_WaitsUntilANewClusterKnowsItsMembers(t *testing.T) {
 	c := &formingCluster{}
 	rs := Restorer{state: c, reads: c}
-	if err := rs.upToDate(t.Context()); err != nil || c.Level() == 0 {
+	if err := rs.upToDate(t.Context()); err != nil || c.Protocol() == 0 {
 		t.Errorf("upToDate returned %v after %d reads, before the members were known", err, c.reads)
 	}
 }

@@ -40,8 +40,7 @@ func (ss *Sessions) newSessionTimers() *sessiontimer.Timers {
 			now, _ := ss.cluster.Stamp()
 			return time.Duration(now)
 		},
-		CanStore: func() bool { return ss.state.Level() >= command.LevelFleets },
-		Stored:   ss.state.SessionDeadline,
+		Stored: ss.state.SessionDeadline,
 		Store: func(term uint64, deadlines []command.SessionDeadline) error {
 			return ss.gate.SetSessionDeadlines(ss.Ctx, term, deadlines...)
 		},
@@ -131,7 +130,7 @@ func (ss *Sessions) renew(ctx context.Context, id string) (command.Session, erro
 				}
 			}
 			// The session may have expired between the lookup and the restart of its timer.
-			if _, err := ss.session(id); err != nil {
+			if !ss.state.HasSession(id) {
 				continue
 			}
 			if err := ss.dropDeadline(ctx, term, id); err != nil {
@@ -144,7 +143,7 @@ func (ss *Sessions) renew(ctx context.Context, id string) (command.Session, erro
 		// proves that the lookup above saw the latest state. In the opposite order, the timer could
 		// expire after the round, and the session would end although the response says that it was
 		// renewed.
-		c, err := ss.reads.ProveLeadership(ctx, false)
+		c, err := ss.reads.ProveLeadership(ctx)
 		if err == nil && c.Term != term {
 			err = command.ErrNotLeader
 		}

@@ -43,7 +43,7 @@ func TestRenewSession_FailsIfTheSessionExpiresAfterItsLookup(t *testing.T) {
 			beforeRestart()
 			return 0
 		}
-		l.Sessions.Timers = sessiontimer.New(sessiontimer.Config{Now: now, CanStore: func() bool { return false }})
+		l.Sessions.Timers = sessiontimer.New(sessiontimer.Config{Now: now})
 		l.Sessions.Timers.Begin(1)
 		beforeRestart = func() { n.Apply(&command.SessionDestroy{ID: sessionID}) }
 

@@ -21,19 +21,11 @@ const (
 	firstTick = 250 * time.Millisecond
 )
 
-// termStart describes the start of a term, or of this process if that was later.
-type termStart struct {
-	at time.Duration
-	// canStore is the result of Config.CanStore at that time. The elections of a rolling upgrade do not
-	// count as repeated, because storing a deadline rules out a downgrade.
-	canStore bool
-}
-
 // termBegan is called on every member when it has applied the first entry of a term.
 func (s *Timers) termBegan() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.previous, s.current = s.current, termStart{s.cfg.Now(), s.cfg.CanStore()}
+	s.previous, s.current = s.current, s.cfg.Now()
 }
 
 // inherit gives the timers that a new leader has started their stored deadlines, and stores the missing
@@ -67,10 +59,10 @@ func (s *Timers) adopt(t *timer, stored time.Duration) (due time.Duration, store
 		return 0, false
 	case stored != 0:
 		s.move(t, stored)
-	case !s.previous.canStore || s.current.at-s.previous.at > expiryFactor*t.ttl:
+	case s.current-s.previous > expiryFactor*t.ttl:
 		return 0, false
 	}
-	s.tickAt, s.tickUntil = s.current.at+firstTick, max(s.tickUntil, t.due)
+	s.tickAt, s.tickUntil = s.current+firstTick, max(s.tickUntil, t.due)
 	return t.due, stored == 0
 }
 
@@ -80,7 +72,7 @@ func (s *Timers) tick() {
 	term, now := s.term, s.cfg.Now()
 	due := s.ticking() && s.tickAt <= now
 	if due {
-		s.tickAt = now + (now - s.current.at)
+		s.tickAt = now + (now - s.current)
 	}
 	s.mu.Unlock()
 	if due {

@@ -11,9 +11,8 @@ func TestTimers_KeepAStoredDeadlineOnlyWithoutARenewal(t *testing.T) {
 	for _, renewed := range []bool{false, true} {
 		var s *Timers
 		s = New(Config{
-			Now:      func() time.Duration { return time.Hour },
-			CanStore: func() bool { return true },
-			Stored:   func(string) (command.Stamp, error) { return command.Stamp(time.Hour), nil },
+			Now:    func() time.Duration { return time.Hour },
+			Stored: func(string) (command.Stamp, error) { return command.Stamp(time.Hour), nil },
 			Sessions: func(fn func(command.Session) bool) error {
 				if renewed {
 					s.replaced() // this discards the timer that the renewal has started

@@ -38,8 +38,6 @@ type Config struct {
 	// Destroy destroys a session, if this node is still the leader in term. If it returns nil,
 	// Observe has already been called for the command.
 	Destroy func(term uint64, id string) error
-	// CanStore reports whether all members support stored deadlines.
-	CanStore func() bool
 	// Stored returns the stored deadline of a session, or 0.
 	Stored func(id string) (command.Stamp, error)
 	// Store commits deadlines and the cluster time, if this node is still the leader in term. It must
@@ -49,7 +47,7 @@ type Config struct {
 
 // New returns stopped timers. The caller must call Run.
 func New(cfg Config) *Timers {
-	return &Timers{cfg: cfg, kick: make(chan struct{}, 1), current: termStart{cfg.Now(), cfg.CanStore()}}
+	return &Timers{cfg: cfg, kick: make(chan struct{}, 1), current: cfg.Now()}
 }
 
 // Timers holds the expiry timers of all sessions on the leader. They share one heap, one goroutine
@@ -65,7 +63,7 @@ type Timers struct {
 	rebuild bool              // guarded by mu; byID must be rebuilt from the state
 
 	// These fields are for stored deadlines, and are guarded by mu.
-	previous, current termStart
+	previous, current time.Duration // when those terms began, or this process if that was later
 	elected           bool          // the pending rebuild is the first of its term
 	inheriting        chan struct{} // not nil during that rebuild, and closed after it
 	tickAt, tickUntil time.Duration

@@ -42,9 +42,9 @@ func runFixture(t *testing.T, fn func(s *fixture)) {
 				}
 				return nil
 			},
-			CanStore: func() bool { return false },
-			Stored:   func(string) (command.Stamp, error) { return 0, nil },
-			Gone:     func(id string) bool { return !s.lives(id) },
+			Store:  func(uint64, []command.SessionDeadline) error { return nil },
+			Stored: func(string) (command.Stamp, error) { return 0, nil },
+			Gone:   func(id string) bool { return !s.lives(id) },
 			Destroy: func(term uint64, id string) error {
 				time.Sleep(s.takes)
 				s.state.Lock()

@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/lostwrites"
 	"github.com/holdfast-db/holdfast/node/internal/request"
-	"github.com/holdfast-db/holdfast/node/internal/rollback"
 )
 
 // EventLog logs the changes that an operator needs in order to follow an incident: who leads, when
@@ -25,11 +25,11 @@ type EventLog struct {
 	cluster      *core.ClusterView
 	pauser       *core.Pauser
 	availability *core.Availability
-	rollbacks    *rollback.Detector
+	lostWrites   *lostwrites.Detector
 	gate         *request.WriteGate
 
 	// Only the goroutine of Run uses the fields below.
-	unheard     rollback.UnheardWatch
+	unheard     lostwrites.UnheardWatch
 	began, last time.Time // of the first and the latest observation
 	leader      namedLeader
 	problem     core.ProblemKind // the last problem that was logged

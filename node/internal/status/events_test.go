@@ -30,7 +30,7 @@ func newEventScript(t *testing.T, members ...string) *eventScript {
 	for _, m := range members {
 		site, name, _ := strings.Cut(m, "/")
 		s.now.members = append(s.now.members, memberLink{
-			Member: command.Member{ID: name + "-id", Name: name, Site: site, Role: command.RoleLearner}, timeout: nodestatus.SilentAfter,
+			ID: name + "-id", Name: name, Site: site, Role: command.RoleLearner, timeout: nodestatus.SilentAfter,
 		})
 	}
 	return s

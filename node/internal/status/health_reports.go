@@ -76,7 +76,7 @@ func (hr *HealthReports) send(ctx context.Context, h command.NodeHealth) bool {
 		return true
 	}
 	hr.sent = delivery{}
-	if leader, _ := hr.cluster.Member(d.leader); leader.Level < command.LevelLockRules || d.leader == hr.ID {
+	if d.leader == "" || d.leader == hr.ID {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, core.AnySiteTimeout(hr.transport, healthTimeout))
@@ -121,7 +121,7 @@ func (hr *HealthReports) Receive(from string, req []byte) error {
 func (re *Reporter) healthOf(m command.Member, v *memberView) (r core.HealthReport) {
 	stored, ok := re.reports.Health.Load(m.ID)
 	outOfContact := v.detached || (!v.heard && !v.link.Paused)
-	if !ok || m.Level < command.LevelLockRules || outOfContact {
+	if !ok || outOfContact {
 		return r
 	}
 	r = stored.(core.HealthReport)

@@ -22,11 +22,11 @@ func (l *Layer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	l.Layer.Assemble(e, p, up)
 	l.Events = EventLog{
 		Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, pauser: &l.Pauser,
-		availability: &l.Availability, gate: &l.Gate, rollbacks: &l.Rollbacks,
+		availability: &l.Availability, gate: &l.Gate, lostWrites: &l.LostWrites,
 	}
 	l.Prober = Prober{
 		Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, disk: &l.Disk, verifier: &l.Verifier,
-		reads: &l.Reads, availability: &l.Availability, rollbacks: &l.Rollbacks, fence: &l.Fence, keeper: &l.Timekeeper, health: &l.HealthReports,
+		reads: &l.Reads, availability: &l.Availability, lostWrites: &l.LostWrites, fence: &l.Fence, keeper: &l.Timekeeper, health: &l.HealthReports,
 	}
 	l.Tokens = TokenChecker{
 		Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, router: &l.Router, disk: &l.DiskStatus,

@@ -6,7 +6,6 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/internal/core"
-	"github.com/holdfast-db/holdfast/node/internal/rollback"
 )
 
 // A Consul client only gets false while locks are paused, so the leader's log and status must give the cause.
@@ -30,7 +29,7 @@ func (ev *EventLog) recordLockPause() {
 		return
 	}
 
-	if settings := ev.state.SettingsChanged(); w.settings == nil || settings != *w.settings || w.pause.NeedsReview(t.Now()) {
+	if settings := ev.state.SettingsChanged(); w.settings == nil || settings != *w.settings {
 		p, err := ev.gate.StartedLockPause(t)
 		if err != nil {
 			return // lock requests report this error
@@ -47,9 +46,6 @@ func (ev *EventLog) recordLockPause() {
 	}
 
 	until := w.pause.Until
-	if len(w.pause.Awaited) > 0 && t.Now() >= until-rollback.JournalsDue {
-		ev.rollbacks.CoverSilentJournals(t)
-	}
 	if until <= t.Now() { // a pause of all locks matters more than a longer one of some
 		until = w.pause.LastEnd()
 	}
@@ -61,7 +57,7 @@ func (ev *EventLog) recordLockPause() {
 	t.LocksUnknown.Store(w.pause.Unknown)
 	ev.logLockPause(t.KnownLockPause(), until)
 
-	unheard := strings.Join(ev.rollbacks.UnheardJournals(t, &ev.unheard), ", ")
+	unheard := strings.Join(ev.lostWrites.UnheardJournals(t, &ev.unheard), ", ")
 	if was, _ := t.UnheardJournals.Load().(string); unheard != was {
 		t.UnheardJournals.Store(unheard)
 		if unheard != "" {
@@ -94,6 +90,7 @@ func (ev *EventLog) recordEndlessSessions(view command.View, through uint64) {
 	})
 	if len(ids) > 0 {
 		ev.Log.Warn(endlessSessions,
-			"count", len(ids), "sessions", strings.Join(ids[:min(len(ids), core.MaxLoggedSessions)], ","), "remedy", core.EndlessSessionsRemedy)
+			"count", len(ids), "sessions", strings.Join(ids[:min(len(ids), core.MaxLoggedSessions)], ","),
+			"remedy", "stop their clients before you end the pause")
 	}
 }

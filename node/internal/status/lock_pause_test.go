@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // survivorsView is a view with sessions from before and after a recovery at revision 5.
@@ -23,7 +22,7 @@ func TestEventLog_NamesSessionsThatNoPauseStops(t *testing.T) {
 	s.ev.recordEndlessSessions(survivorsView{}, 4)
 	s.expect(0)
 	s.ev.recordEndlessSessions(survivorsView{}, 5)
-	s.expect(0, "[WARN] "+endlessSessions+`: count=1 sessions=old remedy="`+core.EndlessSessionsRemedy+`"`)
+	s.expect(0, "[WARN] "+endlessSessions+`: count=1 sessions=old remedy="stop their clients before you end the pause"`)
 }
 
 func TestEventLog_LogsEachExtensionOfALockPauseOnce(t *testing.T) {

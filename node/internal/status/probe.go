@@ -2,7 +2,6 @@ package status
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -12,9 +11,9 @@ import (
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/lostwrites"
 	"github.com/holdfast-db/holdfast/node/internal/replica"
 	"github.com/holdfast-db/holdfast/node/internal/request"
-	"github.com/holdfast-db/holdfast/node/internal/rollback"
 	"github.com/holdfast-db/holdfast/node/internal/service"
 	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
@@ -28,18 +27,18 @@ type Prober struct {
 	disk      *storage.DiskMonitor
 	verifier  *replica.Verifier
 	reads     interface {
-		AnswerIndex(ctx context.Context, from string, lease bool) ([]byte, error)
-		LocalIndex(ctx context.Context, lease bool) (request.ReadIndex, error)
+		AnswerIndex(ctx context.Context, from string) ([]byte, error)
+		LocalIndex(ctx context.Context) (request.ReadIndex, error)
 		RemoteIndex(parent context.Context, method uint8, req []byte) (p request.ReadIndex, rest []byte, err error)
 	}
 	health       *HealthReports
 	keeper       *service.Timekeeper
 	fence        *storage.Fence
-	rollbacks    *rollback.Detector
+	lostWrites   *lostwrites.Detector
 	availability *core.Availability
 }
 
-// Probe is like request.Reader.ReadIndex with a lease, but makes a single attempt. It also sends this
+// Probe is like request.Reader.ReadIndex, but makes a single attempt. It also sends this
 // node's status to the leader, and learns whether this node's state matches the leader's. The
 // staleness argument is the age of this node's state, and is ignored if the known argument is
 // false.
@@ -52,7 +51,7 @@ func (pb *Prober) Probe(ctx context.Context, staleness time.Duration, known bool
 		}
 	}()
 	if pb.cluster.LeaderID() == pb.ID {
-		return pb.reads.LocalIndex(ctx, true)
+		return pb.reads.LocalIndex(ctx)
 	}
 	report := pb.report(staleness, known)
 	if pb.fence.IsDetached() {
@@ -71,11 +70,8 @@ func (pb *Prober) Probe(ctx context.Context, staleness time.Duration, known bool
 
 // send sends a probe to the leader. rest holds the comparison and the reason why commits are stalled.
 func (pb *Prober) send(ctx context.Context, r core.Report) (p request.ReadIndex, rest []byte, err error) {
-	if leader, _ := pb.cluster.Member(pb.cluster.LeaderID()); leader.Level >= command.LevelEdges && leader.Site != pb.Cfg.Self.Site {
-		// If the leader does not know the method, it has been downgraded since this node applied its record.
-		if p, rest, err = pb.sendCompact(ctx, r); !errors.Is(err, command.ErrPeer) {
-			return p, rest, err
-		}
+	if leader, _ := pb.cluster.Member(pb.cluster.LeaderID()); leader.Site != "" && leader.Site != pb.Cfg.Self.Site {
+		return pb.sendCompact(ctx, r)
 	}
 	return pb.reads.RemoteIndex(ctx, peerproto.MethodProbe, bytesutil.MustJSON(r))
 }
@@ -133,12 +129,12 @@ func (pb *Prober) report(staleness time.Duration, known bool) core.Report {
 // one byte with the result of comparing the two states, and the reason why commits are stalled, if
 // they are.
 func (pb *Prober) AnswerProbe(ctx context.Context, from string, r core.Report) ([]byte, error) {
-	if err := pb.rollbacks.ExamineReport(ctx, from, r); err != nil {
+	if err := pb.lostWrites.ExamineReport(ctx, from, r); err != nil {
 		return nil, err
 	}
 	applied, _ := pb.state.Applied()
 	result := pb.verifier.RecordReport(from, r, applied)
-	point, err := pb.reads.AnswerIndex(ctx, from, true)
+	point, err := pb.reads.AnswerIndex(ctx, from)
 	return append(append(point, byte(result)), pb.availability.StallReason()...), err
 }
 

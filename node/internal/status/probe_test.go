@@ -2,7 +2,6 @@ package status
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"testing"
 	"time"
@@ -16,21 +15,17 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/request"
 )
 
-// olderLeader stands in for a leader that does not support MethodCompactProbe, and for the parts of
-// a member that describe that leader.
-type olderLeader struct {
+// probedLeader stands in for a leader, and for the parts of a member that describe it.
+type probedLeader struct {
 	*request.Reader
 	core.RaftState
 	called []uint8
 }
 
-func (l *olderLeader) LeaderWithID() (raft.ServerAddress, raft.ServerID) { return "n1", "n1" }
+func (l *probedLeader) LeaderWithID() (raft.ServerAddress, raft.ServerID) { return "n1", "n1" }
 
-func (l *olderLeader) RemoteIndex(_ context.Context, method uint8, _ []byte) (request.ReadIndex, []byte, error) {
+func (l *probedLeader) RemoteIndex(_ context.Context, method uint8, _ []byte) (request.ReadIndex, []byte, error) {
 	l.called = append(l.called, method)
-	if method != peerproto.MethodProbe {
-		return request.ReadIndex{}, nil, command.DecodeError(command.EncodeError(errors.New("unsupported method")))
-	}
 	return request.ReadIndex{Index: 7}, nil, nil
 }
 
@@ -42,16 +37,15 @@ type oneMember struct {
 
 func (s oneMember) Members() []command.Member { return []command.Member{s.record} }
 
-func TestProber_SendsJSONToOlderOrNearbyLeader(t *testing.T) {
+func TestProber_SendsCompactProbesOnlyToADistantLeader(t *testing.T) {
 	for name, c := range map[string]struct {
 		leader command.Member
 		want   []uint8
 	}{
-		"older":      {command.Member{ID: "n1", Site: "home", Level: command.LevelEdges - 1}, []uint8{peerproto.MethodProbe}},
-		"downgraded": {command.Member{ID: "n1", Site: "home", Level: command.LevelEdges}, []uint8{peerproto.MethodCompactProbe, peerproto.MethodProbe}},
-		"same site":  {command.Member{ID: "n1", Site: "east", Level: command.LevelEdges}, []uint8{peerproto.MethodProbe}},
+		"other site": {command.Member{ID: "n1", Site: "home"}, []uint8{peerproto.MethodCompactProbe}},
+		"same site":  {command.Member{ID: "n1", Site: "east"}, []uint8{peerproto.MethodProbe}},
 	} {
-		l := &olderLeader{}
+		l := &probedLeader{}
 		pb := Prober{Env: coretest.Env(core.Config{Self: command.Member{Site: "east"}}), cluster: &coretest.Layer(coretest.Env(core.Config{}), core.Parts{State: oneMember{record: c.leader}}, l).Cluster, reads: l}
 		if p, _, err := pb.send(t.Context(), core.Report{}); err != nil || p.Index != 7 || !slices.Equal(l.called, c.want) {
 			t.Errorf("%s: got index %d and %v from the methods %v, want 7 from %v", name, p.Index, err, l.called, c.want)

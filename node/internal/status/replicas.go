@@ -73,8 +73,8 @@ func (re *Reporter) describe(r *command.Replica, first, seen uint64) {
 	r.Applied, r.HistoryFrom, r.AppliedIndex, r.Lag = v.report.Revision, v.report.HistoryFrom, v.applied, v.lag
 	v.report.Disk = "" // only Sites reports the state of the disk
 	r.Status = v.state()
-	if r.Status == "unknown" {
-		r.Status = "unreachable"
+	if r.Status == command.ReplicaUnknown {
+		r.Status = command.ReplicaUnreachable
 	}
 	progress := 0.0
 	if !v.silent && !v.link.Paused {

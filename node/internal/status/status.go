@@ -206,7 +206,7 @@ func (re *Reporter) LocalSites() ([]command.Site, uint64, error) {
 	if sites, revision, err := re.LeaderSites(); !errors.Is(err, command.ErrNotLeader) {
 		return sites, revision, err
 	}
-	return re.sites(func(_ command.Member, s *command.Server) { s.State = "unknown" })
+	return re.sites(func(_ command.Member, s *command.Server) { s.State = command.ReplicaUnknown })
 }
 
 // LeaderSites implements Sites on the leader. It returns command.ErrNotLeader on any other node.
@@ -221,7 +221,7 @@ func (re *Reporter) LeaderSites() ([]command.Site, uint64, error) {
 			s.TLS = command.TLSUnused
 		}
 		v := re.viewOf(m.ID, 0)
-		if state := v.state(); state != "level" {
+		if state := v.state(); state != command.ReplicaCaughtUp {
 			s.State = state
 		}
 		own := re.healthOf(m, &v)
@@ -306,23 +306,23 @@ func (re *Reporter) viewOf(id string, held uint64) memberView {
 	return v
 }
 
-// state returns the member's state as the API names it. "level" means caught up.
+// state returns the member's state as the API names it.
 func (v *memberView) state() string {
 	switch {
 	case v.link.Paused:
-		return "paused"
+		return command.ReplicaPaused
 	case !v.heard && v.fresh:
-		return "unknown"
+		return command.ReplicaUnknown
 	case v.silent:
-		return "unreachable"
+		return command.ReplicaUnreachable
 	case v.report.Disk.Down():
 		return string(v.report.Disk)
 	case v.report.Diverged():
-		return "diverged"
+		return command.ReplicaDiverged
 	case v.lag.Entries > core.CaughtUpEntries, v.lag.Entries > 0 && v.report.Degraded != "":
-		return "catching-up"
+		return command.ReplicaCatchingUp
 	}
-	return "level"
+	return command.ReplicaCaughtUp
 }
 
 // sites builds the list of sites from the members table, and returns it with the table's revision.
@@ -369,15 +369,15 @@ func (re *Reporter) sites(others func(command.Member, *command.Server)) ([]comma
 			}
 			switch {
 			case errors.Is(re.Facts.FencedOff(), command.ErrFenced):
-				s.State = "fenced"
+				s.State = command.ReplicaFenced
 			case re.Failure() != nil:
-				s.State = "failed"
+				s.State = command.ReplicaFailed
 			case s.Disk.Down():
 				s.State = string(s.Disk)
 			case re.pauser.Paused():
-				s.State = "paused"
+				s.State = command.ReplicaPaused
 			case re.Facts.Diverged() != 0:
-				s.State, s.Degraded = "diverged", command.DivergedReason
+				s.State, s.Degraded = command.ReplicaDiverged, command.DivergedReason
 			}
 		} else {
 			// A new leader has no reports yet, and other nodes never get any.

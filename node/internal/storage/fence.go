@@ -49,7 +49,7 @@ func (fc *Fence) knownForks() []epochs.Fork {
 }
 
 // cannotFollow returns the reason why this node, whose log the new home site cannot continue, leaves its
-// epoch. A learner is marked as outdated, so that its owner replaces the replica as after a rollback. A
+// epoch. A learner is marked as outdated, so that its owner replaces the replica as after a disk revert. A
 // voter or spare of the old home site is fenced, even if it has been restarted as a learner.
 func (fc *Fence) cannotFollow(fork epochs.Fork) error {
 	if m, listed := fc.cluster.Member(fc.ID); fc.Cfg.Self.Role == command.RoleLearner && (!listed || !m.Role.MayVote()) {

@@ -44,7 +44,7 @@ func (fc *Fence) ReportDetached(ctx context.Context, r core.Report) error {
 	if b, err := fc.transport.CallNewestEpoch(ctx, addr, peerproto.MethodPing, req); err != nil || json.Unmarshal(b, &p) != nil || p.LeaderAddr == "" {
 		fc.Facts.NewLeader.Store(nil)
 	} else {
-		fc.Facts.NewLeader.Store(&core.NewLeader{LeaderInTerm: core.LeaderInTerm{ID: p.Leader, Term: p.Term}, Addr: p.LeaderAddr})
+		fc.Facts.NewLeader.Store(&core.NewLeader{ID: p.Leader, Term: p.Term, Addr: p.LeaderAddr})
 	}
 	return fc.Facts.FencedOff()
 }

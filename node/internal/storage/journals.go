@@ -290,13 +290,13 @@ func (jr *JournalTracker) describeJournal(j *command.Journal) error {
 	}
 	switch {
 	case silent > JournalLate || j.Location == "":
-		j.State = "silent"
+		j.State = command.JournalSilent
 	case j.Problem != "":
-		j.State = "failing"
+		j.State = command.JournalFailing
 	case j.Lag < 0 || j.LagSeconds > JournalLate.Seconds():
-		j.State = "behind"
+		j.State = command.JournalBehind
 	default:
-		j.State = "level"
+		j.State = command.JournalCaughtUp
 	}
 	return nil
 }

@@ -30,7 +30,7 @@ func (jr *JournalTracker) requirements() ([]command.JournalRequirement, error) {
 func (jr *JournalTracker) MayRequire(c command.Command) bool {
 	all, err := jr.requirements()
 	if err != nil {
-		return command.IsData(c) && jr.state.Level() >= command.LevelFleets
+		return command.IsData(c)
 	}
 	return slices.ContainsFunc(all, func(r command.JournalRequirement) bool { return r.AppliesTo(c) })
 }

@@ -110,7 +110,7 @@ func (v *View) VerifyTable(name []byte) error {
 	if err != nil || root == 0 {
 		return err
 	}
-	path := boltfile.Path{Tree: boltfile.Tree{Source: verified{v}, Root: root}}
+	path := boltfile.Path{Source: verified{v}, Root: root}
 	return path.Walk(func(*boltfile.Node) error { return nil })
 }
 

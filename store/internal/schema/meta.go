@@ -62,9 +62,9 @@ type Meta struct {
 	ChangeBytes uint64 `json:"change_bytes"`
 	// Authored is set if any change may have an author.
 	Authored bool `json:"authored,omitempty"`
-	// Level is the highest protocol version that the state has used, if that is command.LevelExpiry or
-	// higher. Otherwise it is 0, or command.LevelQueues if a restore has dropped the record of their use.
-	Level uint32 `json:"level,omitempty"`
+	// Protocol is the highest protocol version that the state has used, if that is command.ProtocolExpiry or
+	// higher. Otherwise it is 0, or command.ProtocolQueues if a restore has dropped the record of their use.
+	Protocol uint32 `json:"level,omitempty"`
 
 	Cluster    command.Cluster `json:"cluster"`
 	ClusterRev uint64          `json:"cluster_rev"`
@@ -160,7 +160,7 @@ func (m *Meta) Reach(after, n uint64) uint64 {
 	return to
 }
 
-// Advanced returns the revision that followed the last jump past a rollback, or 0 if there was none.
+// Advanced returns the revision that followed the last jump past a disk revert, or 0 if there was none.
 func (m *Meta) Advanced() (revision uint64) {
 	for i := range m.Forks {
 		if m.Forks[i].Advanced {

@@ -26,15 +26,15 @@ const Format = 3
 // number makes older builds reject the file, instead of treating it as corrupt or as complete.
 const ExtendedFormat = 4
 
-// ExpiryFormat is ExtendedFormat for a state that has used command.LevelExpiry (Meta.Level). Its
+// ExpiryFormat is ExtendedFormat for a state that has used command.ProtocolExpiry (Meta.Protocol). Its
 // records may have a TTL.
 const ExpiryFormat = 5
 
-// FleetsFormat is ExpiryFormat for a state that has used command.LevelFleets (Meta.Level). Its
+// FleetsFormat is ExpiryFormat for a state that has used command.ProtocolFleets (Meta.Protocol). Its
 // encoding is the same, but older builds would misread its settings and expose keys.
 const FleetsFormat = 6
 
-// LockRulesFormat is FleetsFormat for a state that has used command.LevelLockRules. Its encoding is the
+// LockRulesFormat is FleetsFormat for a state that has used command.ProtocolLockRules. Its encoding is the
 // same, but older builds would apply later deletes differently.
 const LockRulesFormat = 7
 

@@ -28,7 +28,7 @@ func SessionOf(rec *command.Record) (s command.Session, err error) {
 	return s, nil
 }
 
-// IsFleetSetting reports whether rec is a setting that requires command.LevelFleets.
+// IsFleetSetting reports whether rec is a setting that requires command.ProtocolFleets.
 func IsFleetSetting(rec *command.Record) bool {
 	name, ok := strings.CutPrefix(rec.Key, SpaceSettings)
 	return ok && command.IsFleetSetting(name, rec.Value)

@@ -358,7 +358,7 @@ func (s *stateCheck) pointers(tx *bbolt.Tx) error {
 			}
 		}
 	}
-	return s.countRolledBack(tx)
+	return s.countDiscarded(tx)
 }
 
 // count accounts for the change that a key points to.
@@ -370,10 +370,10 @@ func (s *stateCheck) count(c *schema.Change) {
 	}
 }
 
-// countRolledBack accounts for the keys that an interrupted flush has changed. The next start
-// undoes that flush (see store/internal/statefile/rollback.go), so countRolledBack counts the change that
+// countDiscarded accounts for the keys that an interrupted flush has changed. The next start
+// undoes that flush (see store/internal/statefile/discard.go), so countDiscarded counts the change that
 // each of these keys will point to afterwards.
-func (s *stateCheck) countRolledBack(tx *bbolt.Tx) error {
+func (s *stateCheck) countDiscarded(tx *bbolt.Tx) error {
 	undo := tx.Bucket(schema.BucketUndo)
 	first := schema.Position{Rev: s.m.Revision + 1}.Bytes()
 	cursor := tx.Bucket(schema.BucketHistory).Cursor()

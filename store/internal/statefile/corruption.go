@@ -163,8 +163,8 @@ func (d *CorruptionList) MarkRepaired(r *pages.CorruptionError) {
 	d.found = slices.DeleteFunc(d.found, func(r CorruptRange) bool { return repaired.covers(&r) })
 }
 
-// Retire empties the list after its file has been replaced.
-func (d *CorruptionList) Retire() {
+// Abandon empties the list after its file has been replaced.
+func (d *CorruptionList) Abandon() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.found, d.notify = nil, nil

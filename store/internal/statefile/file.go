@@ -23,7 +23,7 @@ import (
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
-// File is one open state file. retire closes it once no transaction uses it.
+// File is one open state file. CloseWhenUnused closes it once no transaction uses it.
 //
 // A file may be ahead of its metadata. A flush writes its changes in several transactions to bound
 // memory, and only the last one updates the metadata. Changes that are newer than the metadata are
@@ -148,7 +148,7 @@ func Open(path string, reserve int64) (_ *File, m schema.Meta, members []schema.
 		if m, members, err = f.Load(); err != nil {
 			return err
 		}
-		if err := f.RollBack(m); err != nil {
+		if err := f.DiscardAfter(m); err != nil {
 			return err
 		}
 		return f.Read(func(t *Tx) error { return t.checkHead(m) })
@@ -233,9 +233,9 @@ func LoadLocal(tx *bbolt.Tx) (l schema.Local, err error) {
 	return l, schema.DecodeJSON("local", tx.Bucket(schema.BucketMeta).Get(schema.RecordLocal), &l)
 }
 
-// Retire waits for the file's last user and closes the file. The caller must ensure that no new
+// CloseWhenUnused waits for the file's last user and closes the file. The caller must ensure that no new
 // users arrive.
-func (f *File) Retire() error {
+func (f *File) CloseWhenUnused() error {
 	f.users.Wait()
 	return f.Close()
 }

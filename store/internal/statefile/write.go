@@ -202,7 +202,7 @@ func SortByKey(pointers []KeyPointer) {
 }
 
 // putPointers stores the pointers of keys. It normally saves each tombstone that it overwrites,
-// because RollBack needs it. Setting the flag whole skips this, which is safe only if the changes
+// because DiscardAfter needs it. Setting the flag whole skips this, which is safe only if the changes
 // can never be rolled back, as when the same transaction updates the metadata.
 func putPointers(tx *WriteTx, pointers []KeyPointer, whole bool) error {
 	keys, tombs := tx.Table(schema.BucketKeys), tx.Table(schema.BucketTombs)
@@ -272,11 +272,11 @@ func PutMeta(tx *bbolt.Tx, m schema.Meta, members []schema.Member, setMembers bo
 		return err
 	}
 	switch {
-	case m.Level >= command.LevelLockRules:
+	case m.Protocol >= command.ProtocolLockRules:
 		m.Format = schema.LockRulesFormat
-	case m.Level >= command.LevelFleets:
+	case m.Protocol >= command.ProtocolFleets:
 		m.Format = schema.FleetsFormat
-	case m.Level >= command.LevelExpiry:
+	case m.Protocol >= command.ProtocolExpiry:
 		m.Format = schema.ExpiryFormat
 	case l.Floor > 0 || m.Authored:
 		m.Format = schema.ExtendedFormat

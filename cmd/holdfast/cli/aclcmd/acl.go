@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"slices"
 	"strings"
 	"time"
 
@@ -19,7 +18,6 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/display"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/review"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/feature/security"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
@@ -61,7 +59,7 @@ lose the token, see "holdfast acl reset".`,
 		if status, _, _ := c.ACLStatus(cmd.Context()); len(status.DenyingNodes) > 0 { // earlier versions have no mode
 			cliutil.Warner(cmd)("the cluster's ACL mode is allow, so clients without a token can use all keys at other nodes until you run holdfast acl mode deny")
 		}
-		warnOfOldACLMode(cmd, c, "")
+		warnOfOldACLMode(cmd, c)
 		return nil
 	})
 }
@@ -71,7 +69,7 @@ lose the token, see "holdfast acl reset".`,
 func printNewToken(cmd *cobra.Command, conn *cliutil.Conn, t client.Token) error {
 	err := conn.Table(cmd, t, tokenRows(&t))
 	if err == nil && !conn.JSON && cliutil.IsTerminal(cmd.OutOrStdout()) {
-		fmt.Fprintln(cmd.ErrOrStderr(), "Save the Secret now, because it is shown only once. Pass it, not the Accessor, as --token or HOLDFAST_TOKEN.")
+		cmd.PrintErrln("Save the Secret now, because it is shown only once. Pass it, not the Accessor, as --token or HOLDFAST_TOKEN.")
 	}
 	return err
 }
@@ -141,10 +139,8 @@ responds, or for the site in --site.`,
 			answer = "yes"
 		}
 		switch {
-		case site != "" && a.Site != site:
-			return problem.New("upgrade the node, or remove --site", "the node cannot check a token at another site")
 		case site == "" && a.Site != "":
-			fmt.Fprintln(cmd.ErrOrStderr(), "holdfast: the token uses {site}; add --site to check it at another site")
+			cmd.PrintErrln("holdfast: the token uses {site}; add --site to check it at another site")
 			fallthrough
 		case site != "":
 			answer += " at site " + a.Site
@@ -330,7 +326,7 @@ The command creates that policy, unless an earlier token already has it.`,
 	}
 	flags.add(cmd)
 	flags.grants.add(cmd)
-	review.AddFlags(cmd, review.Released{"": {command.EffectExpose}})
+	review.AddFlags(cmd)
 	cmd.Flags().StringVar(&flags.root, "root", "", "key prefix, such as team-a/, that the token sees as the root of the store")
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		return putToken(cmd, conn, c, &flags, "")
@@ -347,13 +343,9 @@ func newTokenUpdate() *cobra.Command {
 		Args:    cliutil.Args(1, 1),
 	}
 	flags.add(cmd)
-	cliutil.IgnoreFlags(cmd, "allow-token-loss")
-	addAllowExpose(cmd)
+	review.AddFlags(cmd)
 	cliutil.AddAllowClearing(cmd)
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
-		if cmd.Flags().Changed("site") { // the only change whose lock-out a release refused
-			review.AddFlags(cmd, review.Released{"allow-token-loss": {command.EffectLockOut}})
-		}
 		accessor, err := resolveToken(cmd.Context(), conn, c, args[0])
 		if err != nil {
 			return err
@@ -363,14 +355,6 @@ func newTokenUpdate() *cobra.Command {
 }
 
 func putToken(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, flags *tokenFlags, accessor string) (err error) {
-	if err := checkPlaceholderSupport(cmd.Context(), c, slices.Concat(flags.grants.read, flags.grants.write, []string{flags.root})...); err != nil {
-		return err
-	}
-	if slices.ContainsFunc(flags.sites, func(s string) bool { return !siterules.IsSiteName(s) }) {
-		if err := checkFleetSupport(cmd.Context(), c, "a pattern or a label in --site"); err != nil {
-			return err
-		}
-	}
 	for {
 		var t client.Token
 		if accessor != "" {
@@ -408,7 +392,7 @@ func newTokenDelete() *cobra.Command {
 		Args:    cliutil.Args(1, 1),
 	}
 	cmd.Flags().Bool("yes", false, cliutil.YesHelp)
-	review.AddFlags(cmd, nil)
+	review.AddFlags(cmd)
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		accessor, err := resolveToken(cmd.Context(), conn, c, args[0])
 		if err != nil {
@@ -449,19 +433,17 @@ func resolveToken(ctx context.Context, conn *cliutil.Conn, c *client.Client, nam
 		t, _, err := c.Token(ctx, name)
 		return t.AccessorID, err
 	}
-	all, _, err := c.Tokens(ctx)
-	if err != nil && cliutil.ExitStatus(err) == cliutil.ExitUnavailable {
+	switch t, _, err := c.TokenBySecret(ctx, name); {
+	case err == nil:
+		cliutil.ReplaceTypedWord(ctx, name, t.AccessorID)
+		return t.AccessorID, nil
+	case command.ReasonOf(err) == command.ReasonNoSuchRecord: // name is not the secret of a valid token
+		return name, nil
+	case cliutil.ExitStatus(err) == cliutil.ExitUnavailable:
 		return "", err
 	}
-	if slices.ContainsFunc(all, func(t client.Token) bool { return strings.EqualFold(t.AccessorID, name) }) {
-		return name, nil
-	}
-	if t, _, err := c.TokenBySecret(ctx, name); err == nil {
-		return t.AccessorID, nil
-	}
-	// The lookup failed because the caller is not allowed to read tokens, or because the node is
-	// too old to find a token by its secret. Every token can read itself, so assume that the name
-	// is a secret and authenticate with it.
+	// The lookup failed because the caller is not allowed to read tokens. Every token can
+	// read itself, so assume that the name is a secret and authenticate with it.
 	bearer := *conn
 	bearer.Token = name
 	own, err := bearer.Open()
@@ -475,5 +457,6 @@ func resolveToken(ctx context.Context, conn *cliutil.Conn, c *client.Client, nam
 		// caller cannot list.
 		return name, nil
 	}
+	cliutil.ReplaceTypedWord(ctx, name, t.AccessorID)
 	return t.AccessorID, err
 }

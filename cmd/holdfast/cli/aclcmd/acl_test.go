@@ -119,8 +119,8 @@ func TestACL_TokenCommands(t *testing.T) {
 				t.Errorf("a secret is in %s", place)
 			}
 		}
-		clitest.TokenFrom(t, "acl", "token", "update", "anonymous", "--policy=global-management", "--allow-wider") // for /metrics
-		defer clitest.TokenFrom(t, "acl", "token", "update", "anonymous", "--policy=")
+		clitest.TokenFrom(t, "acl", "token", "update", "anonymous", "--policy=global-management", "--allow=expose") // for /metrics
+		defer clitest.TokenFrom(t, "acl", "token", "update", "anonymous", "--policy=", "--allow-empty")
 		look("the archive", string(saved))
 		look("a refusal", clitest.Run(t, "", "kv", "get", "b", "--token", team.SecretID).Err)
 		look("an error", clitest.Run(t, "", "kv", "get", "b", "--token", team.SecretID+"x").Err)
@@ -144,7 +144,7 @@ func TestACL_TokenCommands(t *testing.T) {
 }
 
 func TestSessionDestroy_SparesTheSessionsOfOtherTeams(t *testing.T) {
-	clitest.StartStrictWithACLs(t)
+	clitest.StartInDirWithACLs(t)
 	clitest.EditFile(t, "rules", `session_prefix "" { policy = "write" }`)
 	clitest.SucceedLines(t, "acl policy put janitor rules")
 	with := func(flags string) *client.Client {
@@ -163,7 +163,7 @@ func TestSessionDestroy_SparesTheSessionsOfOtherTeams(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	clitest.SucceedLines(t, "kv delete a/deleted --force")
+	clitest.SucceedLines(t, "kv delete a/deleted --allow break-lock")
 	if _, err := other.DestroySession(t.Context(), lock.Session); !errors.Is(err, command.ErrForbidden) {
 		t.Errorf("another team got %v for a retained lock", err)
 	}
@@ -171,7 +171,7 @@ func TestSessionDestroy_SparesTheSessionsOfOtherTeams(t *testing.T) {
 	if _, err := own.DestroySession(t.Context(), lock.Session); err != nil {
 		t.Errorf("the owner got %v after its release", err)
 	}
-	for i, c := range []struct{ holder, destroyer string }{{ofA, ofA}, {ofA, ""}, {ofA, "--policy janitor"}, {ofA + " --root a/", ofA}} {
+	for i, c := range []struct{ holder, destroyer string }{{ofA, ofA}, {ofA, ""}, {ofA + " --root a/", ofA}} {
 		holder := with(c.holder)
 		id, _, err := holder.CreateSession(t.Context(), client.Session{})
 		if err == nil && c.holder == ofA {
@@ -183,8 +183,10 @@ func TestSessionDestroy_SparesTheSessionsOfOtherTeams(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := other.DestroySession(t.Context(), id); !errors.Is(err, command.ErrForbidden) {
-			t.Errorf("%v: another team got %v", c, err)
+		for _, stranger := range []*client.Client{other, with("--policy janitor")} {
+			if _, err := stranger.DestroySession(t.Context(), id); !errors.Is(err, command.ErrForbidden) {
+				t.Errorf("%v: a token without access to the keys got %v", c, err)
+			}
 		}
 		if c.destroyer != "" {
 			holder = with(c.destroyer)

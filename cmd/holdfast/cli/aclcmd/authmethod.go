@@ -51,15 +51,14 @@ configuration. Existing tokens are not changed.`,
 		Args:    cliutil.Args(1, 2),
 	})
 	cliutil.AddAllowClearing(update)
-	addAllowExpose(update)
 	return cliutil.Group(cmd, create, newMethodList(), newMethodRead(), update, newMethodDelete())
 }
 
 // newMethodWrite completes the command that creates or updates an auth method.
 func newMethodWrite(update bool, cmd *cobra.Command) *cobra.Command {
 	fs := cmd.Flags()
-	cliutil.IgnoreFlags(cmd, "yes")
-	review.AddFlags(cmd, nil)
+	cliutil.AcceptYes(cmd)
+	review.AddFlags(cmd)
 	description := fs.String("description", "", "description of the auth method")
 	nameFormat := fs.String("token-name-format", "", "`template` for the names of tokens, such as ${value.team}")
 	ttl := fs.Duration("max-token-ttl", 0, "lifetime of tokens, up to 24h (default 1h)")
@@ -89,7 +88,7 @@ func newMethodWrite(update bool, cmd *cobra.Command) *cobra.Command {
 		}
 		if len(args) == 2 {
 			if err := login.CheckIssuer(cmd.Context(), m.Config); err != nil {
-				cliutil.Warner(cmd)(fmt.Sprintf("this host cannot fetch the issuer's keys, and logins fail unless the voters can: %v", err))
+				cliutil.Warnf(cmd, "this host cannot fetch the issuer's keys, and logins fail unless the voters can: %v", err)
 			}
 		}
 
@@ -109,8 +108,8 @@ func newMethodWrite(update bool, cmd *cobra.Command) *cobra.Command {
 		}
 		cliutil.PrintWarnings(cmd, m.Warnings)
 		if oldScope != "" && m.TokenScope != oldScope {
-			cliutil.Warner(cmd)(fmt.Sprintf("the tokens of earlier logins keep the scope %q until they expire; to revoke one, run holdfast acl token delete",
-				oldScope))
+			cliutil.Warnf(cmd, "the tokens of earlier logins keep the scope %q until they expire; to revoke one, run holdfast acl token delete",
+				oldScope)
 		}
 		return conn.Line(cmd, m, "%s auth method %s", done, m.Name)
 	})
@@ -206,7 +205,7 @@ func newMethodDelete() *cobra.Command {
 		Args:    cliutil.Args(1, 1),
 	}
 	cmd.Flags().Bool("yes", false, cliutil.YesHelp)
-	review.AddFlags(cmd, nil)
+	review.AddFlags(cmd)
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		return confirmAndDelete(cmd, conn, "delete the auth method "+cliutil.Printable(args[0])+" and all of its tokens",
 			"auth method "+args[0], c.DeleteAuthMethod, args[0])

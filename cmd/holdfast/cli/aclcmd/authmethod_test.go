@@ -23,7 +23,7 @@ func TestAuthMethod_MistakesAreReported(t *testing.T) {
 	run := func(input, args string) clitest.Result { return clitest.Run(t, input, strings.Fields(args)...) }
 	const config = `{"OIDCDiscoveryURL": %q, "BoundAudiences": ["holdfast"]}`
 	clitest.WantParts(t, run(fmt.Sprintf(config, issuer.URL), "acl auth-method create good -"), 0, "!warning")
-	clitest.WantParts(t, run("", "acl binding-rule create --method good --bind-type policy --bind-name global-management --allow-wider"), 0, "!warning")
+	clitest.WantParts(t, run("", "acl binding-rule create --method good --bind-type policy --bind-name global-management --allow expose"), 0, "!warning")
 	run("", "quota set a/ --keys 1")
 	clitest.WantParts(t, run("", "doctor"), 0, "!host_issuer_unreachable", "!binding_missing", "!quota_full")
 
@@ -59,8 +59,8 @@ func TestLoginFlags_WinOverATokenInTheEnvironment(t *testing.T) {
 	put := []string{"kv", "put", "--auth-method", "k8s", "--bearer-token-file", staticMethod(t)}
 	clitest.WantParts(t, clitest.Run(t, "", append(put, "a", "1")...), 0, "!warning")
 	clitest.WantParts(t, clitest.Run(t, "", "kv", "get", "team/a"), 0, "1")
-	clitest.WantParts(t, clitest.Run(t, "", append(put, "b", "2", "--token", admin)...), 0, "warning: --token")
-	clitest.WantParts(t, clitest.Run(t, "", "kv", "get", "b"), 0, "2")
+	clitest.WantParts(t, clitest.Run(t, "", append(put, "b", "2", "--token", admin)...), 1, "only one of them")
+	clitest.WantParts(t, clitest.Run(t, "", "kv", "get", "b"), 1, "does not exist")
 }
 
 func TestLogin_RenewWaitsForTheLeaderAtItsStart(t *testing.T) {
@@ -79,16 +79,16 @@ func TestLogin_RenewWaitsForTheLeaderAtItsStart(t *testing.T) {
 	}
 }
 
-func TestBindingRule_WarnsIfItAdmitsEveryRepository(t *testing.T) {
+func TestBindingRule_IsRefusedIfItAdmitsEveryRepository(t *testing.T) {
 	clitest.StartBootstrapped(t)
-	t.Setenv("HOLDFAST_STRICT", "1")
 	run := func(input, args string) clitest.Result { return clitest.Run(t, input, strings.Fields(args)...) }
 	config := fmt.Sprintf(`{"JWTValidationPubKeys": [%q], "BoundIssuer": "https://gitlab.com", "BoundAudiences": ["holdfast"], "ClaimMappings": {"project_path": "project"}}`,
 		logintest.New("").PublicKey())
 	clitest.WantParts(t, run(`key_prefix "a/" {policy = "write"}`, "acl policy put deploy -"), 0)
 	clitest.WantParts(t, run(config, "acl auth-method create ci -"), 0, "!warning")
 	const create = "acl binding-rule create --method ci --bind-type policy --bind-name deploy"
-	clitest.WantParts(t, run("", create), 0, "warning")
+	clitest.WantParts(t, run("", create), 1, "--allow expose")
+	clitest.WantParts(t, run("", create+" --allow expose"), 0, "warning")
 	clitest.WantParts(t, run("", create+` --selector value.project=="acme/shop"`), 0, "!warning")
 	clitest.WantParts(t, run("", "acl auth-method update ci --description new"), 0, "warning")
 	clitest.WantParts(t, run("", "acl auth-method list --json"), 0, "Warnings")

@@ -2,12 +2,14 @@ package aclcmd
 
 import (
 	"cmp"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/display"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/review"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -44,8 +46,8 @@ method has a rule of type root, it denies the logins that get no root prefix.`,
 // argument, creates a rule for the given method.
 func newBindingWrite(cmd *cobra.Command, method *string) *cobra.Command {
 	fs := cmd.Flags()
-	cliutil.IgnoreFlags(cmd, "yes")
-	addAllowExpose(cmd)
+	cliutil.AcceptYes(cmd)
+	review.AddFlags(cmd)
 	description := fs.String("description", "", "description of the rule")
 	selector := fs.String("selector", "", "`expression` that the claims must match (default: every login matches)")
 	bindType := fs.String("bind-type", "", "`type` of the rule: role, policy or root")
@@ -67,14 +69,7 @@ func newBindingWrite(cmd *cobra.Command, method *string) *cobra.Command {
 		cliutil.SetIfGiven(cmd, "bind-type", &b.BindType, *bindType)
 		cliutil.SetIfGiven(cmd, "bind-name", &b.BindName, *bindName)
 
-		if err := checkPlaceholderSupport(cmd.Context(), c, *selector, *bindName); err != nil {
-			return err
-		}
-		missing, err := cliutil.MissingBindings(cmd.Context(), c, b)
-		if err == nil && len(missing) > 0 {
-			cliutil.Warner(cmd)(missing[0] + "; check --bind-name")
-		}
-		if err != nil {
+		if err := warnOfMissingBinding(cmd, c, b); err != nil {
 			return err
 		}
 
@@ -136,8 +131,25 @@ func newBindingDelete() *cobra.Command {
 		Args:    cliutil.Args(1, 1),
 	}
 	cmd.Flags().Bool("yes", false, cliutil.YesHelp)
-	addAllowExpose(cmd)
+	review.AddFlags(cmd)
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		return confirmAndDelete(cmd, conn, "delete the binding rule "+cliutil.Printable(args[0]), "binding rule "+args[0], c.DeleteBindingRule, args[0])
 	})
+}
+
+// warnOfMissingBinding warns if b names a role or a policy that does not exist. It skips a name that depends on claims.
+func warnOfMissingBinding(cmd *cobra.Command, c *client.Client, b client.BindingRule) (err error) {
+	found := true
+	switch {
+	case strings.Contains(b.BindName, "${"):
+	case b.BindType == "policy":
+		_, found, err = findByName(cmd, c.Policy, b.BindName)
+	case b.BindType == "role":
+		_, found, err = findByName(cmd, c.Role, b.BindName)
+	}
+	if err == nil && !found {
+		cliutil.Warnf(cmd, "a binding rule of auth method %s names the %s %q, which does not exist; check --bind-name",
+			b.AuthMethod, b.BindType, b.BindName)
+	}
+	return err
 }

@@ -13,7 +13,7 @@ import (
 func TestCache_FollowsChangesOfItsRules(t *testing.T) {
 	l, _ := clitest.StartBootstrapped(t)
 	grant := func(key string) {
-		clitest.WantParts(t, clitest.Run(t, fmt.Sprintf(`key %q { policy = "read" }`, key), "acl", "policy", "put", "team", "-", "--allow-wider"), 0)
+		clitest.WantParts(t, clitest.Run(t, fmt.Sprintf(`key %q { policy = "read" }`, key), "acl", "policy", "put", "team", "-", "--allow=expose"), 0)
 	}
 	clitest.Succeed(t, "kv", "put", "a", "v")
 	clitest.Succeed(t, "kv", "put", "b", "v")

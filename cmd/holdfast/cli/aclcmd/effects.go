@@ -2,7 +2,6 @@ package aclcmd
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -12,13 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/display"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/review"
-	"github.com/holdfast-db/holdfast/command"
 )
-
-// addAllowExpose adds --allow to a command that was released with --allow-wider.
-func addAllowExpose(cmd *cobra.Command) {
-	review.AddFlags(cmd, review.Released{"allow-wider": {command.EffectExpose}})
-}
 
 // putChecked writes an ACL record once its effects are accepted.
 func putChecked[T any](cmd *cobra.Command, put func(context.Context, T) (T, client.Meta, error), record T) (stored T, meta client.Meta, err error) {
@@ -58,8 +51,8 @@ func warnOfMirroredSecrets(cmd *cobra.Command, c *client.Client) {
 		decisions, _, _ := c.AuthorizeCopy(ctx, j.From.Prefix, j.To[0].Prefix)
 		for _, d := range decisions {
 			if keys := slices.DeleteFunc(d.Examples, func(key string) bool { return j.LeavesOut(key) }); len(keys) > 0 {
-				cliutil.Warner(cmd)(fmt.Sprintf("the rules of %s deny access to %q, but allow reading %q, to which mirror %s copies it; deny the copy too",
-					d.ExposedTo, keys[0], j.To[0].Prefix+strings.TrimPrefix(keys[0], j.From.Prefix), j.ID))
+				cliutil.Warnf(cmd, "the rules of %s deny access to %q, but allow reading %q, to which mirror %s copies it; deny the copy too",
+					d.ExposedTo, keys[0], j.To[0].Prefix+strings.TrimPrefix(keys[0], j.From.Prefix), j.ID)
 			}
 		}
 	}

@@ -15,7 +15,6 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/security/login/logintest"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
@@ -28,7 +27,6 @@ func TestAdministration_StopsLikelyMistakes(t *testing.T) {
 	l.WaitMember()
 	root := clitest.TokenFrom(t, "acl", "bootstrap").SecretID
 	t.Setenv("CONSUL_HTTP_TOKEN", root)
-	t.Setenv(cliutil.StrictVariable, "1")
 	doctorSays := func(t *testing.T, text string, want bool) {
 		t.Helper()
 		if out := clitest.Run(t, "", "doctor", "--json").Out; strings.Contains(out, text) != want {
@@ -47,9 +45,11 @@ func TestAdministration_StopsLikelyMistakes(t *testing.T) {
 		for _, args := range []string{"token update " + id + " --role= --allow-empty", "role put team --policy=app", "role delete team --yes", "policy delete limit --yes", "policy put limit -"} {
 			clitest.Run(t, "{}", strings.Fields("acl "+args)...).WantResult(t, 1, "app/secret/", "--allow expose")
 		}
+		token := clitest.TokenFrom(t, "acl", "token", "create", "--policy=app", "--role=team")
+		refusal := clitest.Run(t, "", "acl", "token", "update", token.SecretID, "--role=", "--allow-empty")
+		refusal.WantResult(t, 1, "token update "+token.AccessorID) // The command to repeat has no secret.
 		clitest.Run(t, "", "acl", "policy", "delete", "reader", "--yes").WantResult(t, 0)
-		t.Setenv(cliutil.StrictVariable, "")
-		clitest.Run(t, "", "acl", "policy", "delete", "limit").WantResult(t, 0, "app/secret/")
+		clitest.Run(t, "", "acl", "policy", "delete", "limit", "--allow=expose,lock-out").WantResult(t, 0)
 	})
 	t.Run("logins that are valid at every site", func(t *testing.T) {
 		const plain, perSite, remedy = `key "x" { policy = "read" } `, `key_prefix "{site}/" { policy = "read" }`, "--token-scope site"
@@ -72,7 +72,7 @@ func TestAdministration_StopsLikelyMistakes(t *testing.T) {
 		run(perSite, "acl policy put of-till -", 1, remedy)
 		run("", "acl role put till --policy=till --policy=unbound", 1, remedy)
 		run(plain+perSite, "acl policy put till -", 1, remedy)
-		run(plain+perSite, "acl policy put till - --allow-wider", 0)
+		run(plain+perSite, "acl policy put till - --allow expose", 0)
 		run("", "acl auth-method update tills --description=unrelated", 0)
 		doctorSays(t, "auth_method_unscoped", true)
 		login := "login --method=tills --bearer-token-file=" + jwt + " --token-sink-file=" + sink
@@ -93,7 +93,7 @@ func TestAdministration_StopsLikelyMistakes(t *testing.T) {
 		clitest.WantLine(t, update+" --site=shops-*", 1, "shop-1")
 		clitest.WantLine(t, update+" --site=shop-2", 1, "shop-1")
 		clitest.WantLine(t, update+" --site=ring=canary", 0, "")
-		clitest.WantLine(t, update+" --site=shop-2 --allow-token-loss", 0, "")
+		clitest.WantLine(t, update+" --site=shop-2 --allow lock-out", 0, "")
 	})
 	t.Run("an edited policy", func(t *testing.T) {
 		const grant, limit, other = `key_prefix "a/" { policy = "read" } `, `key_prefix "a/secret/" { policy = "deny" } `, `key_prefix "b/" { policy = "read" } `
@@ -118,7 +118,7 @@ func TestAdministration_StopsLikelyMistakes(t *testing.T) {
 			{grant + limit + other, other, 0},
 			{grant, `key_prefix "a/public/" { policy = "read" }`, 0},
 		} {
-			put(test.from, "--allow-wider").WantResult(t, 0)
+			put(test.from, "--allow=expose").WantResult(t, 0)
 			if r := put(test.to); r.Status != test.status || strings.Contains(r.Err, "--allow expose") != (test.status == 1) {
 				t.Errorf("%+v: %+v", test, r)
 			}
@@ -137,7 +137,7 @@ func TestAdministration_StopsLikelyMistakes(t *testing.T) {
 		write("update", `"BoundAudiences": ["prod"]`).WantResult(t, 1, "BoundIssuer")
 		write("update", `"BoundIssuer": "ci", "BoundAudiences": ["test"]`).WantResult(t, 1, "BoundAudiences")
 		write("update", `"BoundIssuer": "ci", "BoundAudiences": ["prod", "new"]`).WantResult(t, 0)
-		write("update --allow-wider", `"BoundAudiences": ["test"]`).WantResult(t, 0)
+		write("update --allow expose", `"BoundAudiences": ["test"]`).WantResult(t, 0)
 	})
 	t.Run("an unchanged mode", func(t *testing.T) {
 		clitest.Run(t, "", "acl", "mode", "deny", "--yes").WantResult(t, 0)
@@ -149,34 +149,32 @@ func TestAdministration_StopsLikelyMistakes(t *testing.T) {
 			return clitest.Run(t, "", append([]string{"backup", "set", "--wait=0", "--to", filepath.Join(filepath.Dir(l.Config.DataDir), name)}, flags...)...)
 		}
 		off := func() { clitest.Run(t, "", "backup", "off", "--yes").WantResult(t, 0) }
-		set("first", "--recipient", strings.TrimSpace(clitest.Run(t, "", "journal", "keygen", filepath.Join(t.TempDir(), "key")).Out)).WantResult(t, 0)
+		set("first", "--recipient", strings.TrimSpace(clitest.Run(t, "", "backup", "journal", "keygen", filepath.Join(t.TempDir(), "key")).Out)).WantResult(t, 0)
 		off()
 		off()
 		set("second").WantResult(t, 1, "--allow weaken-backup")
-		set("second", "--override").WantResult(t, 0)
+		set("second", "--allow=weaken-backup").WantResult(t, 0)
 		set("third").WantResult(t, 0)
 		off()
 		set("fourth").WantResult(t, 0)
 		off()
 	})
 	t.Run("management without a token", func(t *testing.T) {
-		t.Setenv(cliutil.StrictVariable, "")
 		doctorSays(t, "anonymous_management", false)
-		clitest.Run(t, "", "acl", "token", "update", "anonymous", "--policy=global-management").WantResult(t, 0, "warning: expose")
+		clitest.Run(t, "", "acl", "token", "update", "anonymous", "--policy=global-management", "--allow=expose").WantResult(t, 0)
 		doctorSays(t, "anonymous_management", true)
-		clitest.Run(t, "", "acl", "token", "update", "anonymous", "--policy=").WantResult(t, 0)
+		clitest.Run(t, "", "acl", "token", "update", "anonymous", "--policy=", "--allow-empty").WantResult(t, 0)
 	})
 	t.Run("a backup in a data directory", func(t *testing.T) {
 		link := filepath.Join(t.TempDir(), "link")
 		if err := os.Symlink(l.Config.DataDir, link); err != nil {
 			t.Fatal(err)
 		}
-		for _, args := range []string{"snapshot save", "backup set --to", "journal keygen", "journal --name=j --to"} {
+		for _, args := range []string{"snapshot save", "backup set --to", "backup journal keygen", "backup journal --name=j --to"} {
 			clitest.Run(t, "", append(strings.Fields(args), filepath.Join(link, "copy"))...).WantResult(t, 1, "inside the data directory")
 		}
-		t.Setenv(cliutil.StrictVariable, "")
-		clitest.Run(t, "", "backup", "set", "--to", filepath.Join(link, "copy")).WantResult(t, 0, "warning:", "inside the data directory")
-		doctorSays(t, "journal_failing", true)
+		clitest.Run(t, "", "backup", "set", "--to", filepath.Join(link, "copy"), "--allow=weaken-backup", "--wait=0").WantResult(t, 0)
+		clitest.Eventually(t, "doctor reports the backup", func() bool { return strings.Contains(clitest.Run(t, "", "doctor", "--json").Out, "journal_failing") })
 		clitest.Run(t, "", "backup", "off", "--yes").WantResult(t, 0)
 	})
 	t.Run("minutes for months", func(t *testing.T) {
@@ -193,11 +191,6 @@ func TestAdministration_StopsLikelyMistakes(t *testing.T) {
 		}
 		doctorSays(t, "journal_writer_outdated", true)
 	})
-	t.Run("a removal without confirmation", func(t *testing.T) {
-		clitest.Run(t, "", "operator", "remove-peer", "--id", l.Config.Node).WantResult(t, 1, "--yes")
-		clitest.Run(t, "", "operator", "tls", "optional").WantResult(t, 1, "--yes")
-		clitest.Run(t, "", "operator", "lockout", "add", "--site=east").WantResult(t, 1, "--yes")
-	})
 }
 
 func TestTokenCreate_WarnsThatModeAllowIgnoresPrefixes(t *testing.T) {
@@ -209,14 +202,14 @@ func TestTokenCreate_WarnsThatModeAllowIgnoresPrefixes(t *testing.T) {
 }
 
 func TestLogin_InTheEnvironmentIsNotSilentlyOverridden(t *testing.T) {
-	clitest.StartStrictWithACLs(t, "a")
+	clitest.StartInDirWithACLs(t, "a")
 	t.Setenv("HOLDFAST_AUTH_METHOD", "k8s")
-	clitest.WantLine(t, "kv delete a", 1, "HOLDFAST_AUTH_METHOD is ignored")
+	clitest.WantLine(t, "kv delete a", 1, "both HOLDFAST_AUTH_METHOD and a token")
 	clitest.WantNoWarning(t, "kv get a --token "+os.Getenv("CONSUL_HTTP_TOKEN"))
 }
 
 func TestBindingRule_NeedsASelectorIfAllOthersHaveOne(t *testing.T) {
-	clitest.StartStrictWithACLs(t)
+	clitest.StartInDirWithACLs(t)
 	config := fmt.Sprintf(`{"JWTValidationPubKeys": [%q], "JWTSupportedAlgs": ["ES256"], "BoundAudiences": ["a"], "ClaimMappings": {"sub": "sub"}}`,
 		logintest.New("https://issuer.test").PublicKey())
 	clitest.Run(t, config, "acl", "auth-method", "create", "m", "-")
@@ -227,15 +220,15 @@ func TestBindingRule_NeedsASelectorIfAllOthersHaveOne(t *testing.T) {
 }
 
 func TestJoinTokenRevoke_ObjectsToAnotherClustersToken(t *testing.T) {
-	clitest.StartStrictWithKeys(t, "a")
+	clitest.StartInDirWithKeys(t, "a")
 	token := "hfjoin_" + base64.RawURLEncoding.EncodeToString([]byte(`{"ca":"other","id":"x"}`)) + ".signature"
 	clitest.WantLine(t, "operator join-token revoke "+token, 1, "does not use the join token's CA")
 }
 
 // The web UI shows this part of the plan.
 func TestRestorePlan_NamesRevokedTokensOnlyToAdministrators(t *testing.T) {
-	clitest.StartStrictWithACLs(t, "a")
-	clitest.Run(t, `key_prefix "" {policy="read"}`, "acl", "policy", "put", "all", "-", "--allow-wider")
+	clitest.StartInDirWithACLs(t, "a")
+	clitest.Run(t, `key_prefix "" {policy="read"}`, "acl", "policy", "put", "all", "-", "--allow=expose")
 	reader, revoked := clitest.TokenFrom(t, "acl", "token", "create", "--policy=all"), clitest.TokenFrom(t, "acl", "token", "create", "--policy=all")
 	clitest.SucceedLines(t, "snapshot save s.snap", "acl token delete --yes "+revoked.AccessorID)
 	for token, want := range map[string]int{os.Getenv("CONSUL_HTTP_TOKEN"): 1, reader.SecretID: 0} {

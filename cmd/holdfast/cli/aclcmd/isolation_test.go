@@ -68,7 +68,7 @@ func TestACL_TokensAreIsolated(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		reply, err := link.Call(t.Context(), &remotecopy.Request{Scope: command.Scope{Prefix: "a/"}, Snapshot: &remotecopy.SnapshotOptions{}})
+		reply, err := link.Call(t.Context(), &remotecopy.Request{Prefix: "a/", Snapshot: &remotecopy.SnapshotOptions{}})
 		if err != nil {
 			t.Fatal(err)
 		}

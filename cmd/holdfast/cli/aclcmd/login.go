@@ -118,7 +118,7 @@ To let them start while their site is cut off, give them that file as
 	fs.StringVar(&sink, "token-sink-file", "", "`file` to write the secret to instead of printing it; a new file has mode 0600")
 	fs.StringArrayVar(&meta, "meta", nil, "`KEY=VALUE` to add to the token's description (repeatable)")
 	fs.BoolVar(&renew, "renew", false, "keep running, and renew the token in --token-sink-file")
-	review.AddFlags(cmd, review.Released{"": {command.EffectOverwrite}})
+	review.AddFlags(cmd)
 	conn.Add(cmd)
 	return cmd
 }
@@ -144,7 +144,7 @@ func loginToFile(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, how c
 		return client.Token{}, problem.New("name a regular file, or a new one", "%s is not a regular file", path)
 	}
 	var t client.Token
-	options := atomicfile.Options{Privacy: atomicfile.Secret, Warn: cliutil.Warner(cmd), Confirm: cliutil.OwnerGuard(cmd)}
+	options := atomicfile.Options{Privacy: atomicfile.Secret, Warn: cliutil.Warner(cmd), Confirm: cliutil.OwnerGuard}
 	err := cliutil.ReplaceFile(path, options, func(w io.Writer) (err error) {
 		var meta client.Meta
 		if t, meta, err = c.Login(cmd.Context(), how); err != nil {
@@ -233,7 +233,7 @@ func awaitTokenStored(cmd *cobra.Command, conn *cliutil.Conn, address, path stri
 			late := problem.New("check its disk and its link with holdfast status",
 				"the node at %s has not stored the new token, and would not know it after a restart without its link", address)
 			if !renew {
-				return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), late)
+				return late
 			}
 			cliutil.Warner(cmd)(path + " keeps its token while that is valid, because " + late.Error())
 			warned = true

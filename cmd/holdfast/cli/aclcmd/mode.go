@@ -39,7 +39,7 @@ without --acl before you relax the mode.`,
 		ValidArgs: []string{"off", "allow", "deny"},
 	}
 	cmd.Flags().Bool("yes", false, cliutil.YesHelp)
-	review.AddFlags(cmd, review.Released{"force": {command.EffectLockOut}, "allow-wider": {command.EffectExpose}})
+	review.AddFlags(cmd)
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) (err error) {
 		var result struct{ Mode command.ACLMode }
 		if len(args) == 0 {
@@ -55,7 +55,7 @@ without --acl before you relax the mode.`,
 		if err := setACLMode(cmd, c, result.Mode); err != nil {
 			return err
 		}
-		warnOfOldACLMode(cmd, c, result.Mode)
+		warnOfOldACLMode(cmd, c)
 		return conn.Line(cmd, result,
 			"The cluster's ACL mode is %s. Each node follows it once it has received the change, unless its own flags are stricter.", result.Mode)
 	})
@@ -63,44 +63,21 @@ without --acl before you relax the mode.`,
 
 // setACLMode changes the mode once the user has accepted that and its effects.
 func setACLMode(cmd *cobra.Command, c *client.Client, mode command.ACLMode) error {
-	set := func(ctx context.Context) error { _, err := c.SetACLMode(ctx, mode); return err }
-	plan, err := client.DryRun(cmd.Context(), set)
-	if err != nil {
-		return err
-	}
-	for i, e := range plan.Effects { // This command has always refused to cut off edges, unlike the API.
-		plan.Effects[i].Required = e.Kind == command.EffectLockOut
-	}
 	action := aclModeEffects[mode]
 	// Repeating the strictest mode needs no confirmation. It is still written, because the read may be stale.
 	if current, _, _ := c.ACLMode(cmd.Context()); mode == command.ACLDeny && current == mode {
 		action = ""
 	}
-	ctx, err := review.Confirm(cmd, plan, action)
-	if err != nil {
-		return err
-	}
-	return set(ctx)
+	return review.Run(cmd, action, func(ctx context.Context) error { _, err := c.SetACLMode(ctx, mode); return err })
 }
 
 // warnOfOldACLMode names the members and edges that cannot receive or store a change of the mode.
-// The new mode is empty if it is unknown.
-func warnOfOldACLMode(cmd *cobra.Command, c *client.Client, mode command.ACLMode) {
+func warnOfOldACLMode(cmd *cobra.Command, c *client.Client) {
 	warn := cliutil.Warner(cmd)
 	sites, _, sitesErr := c.Sites(cmd.Context())
 	edges, _, edgesErr := c.Edges(cmd.Context(), client.EdgeFilter{})
 	if err := cmp.Or(sitesErr, edgesErr); err != nil {
 		warn(fmt.Sprintf("cannot check for unreachable nodes, which keep their previous ACL mode: %v", err))
-	}
-	var older []string
-	for _, e := range edges.Edges {
-		if mode.Enforces() && (e.Older || e.IgnoresACLs()) {
-			older = append(older, e.Site+"/"+e.Name)
-		}
-	}
-	if len(older) > 0 {
-		warn(fmt.Sprintf("older edges follow only their own flags: %s; upgrade them, or check that they run with --acl --acl-default %s",
-			cliutil.Some(older, cliutil.NodesShown), mode))
 	}
 	for _, text := range oldACLModeWarnings(sites, edges.Edges) {
 		warn(text)
@@ -111,7 +88,7 @@ func oldACLModeWarnings(sites []command.Site, edges []command.Edge) (warnings []
 	var unreachable, unwritable []string
 	for _, site := range sites {
 		for _, s := range site.Servers {
-			if s.State == "unreachable" || s.State == "unknown" {
+			if s.State == command.ReplicaUnreachable || s.State == command.ReplicaUnknown {
 				unreachable = append(unreachable, site.Name+"/"+s.Name)
 			} else if s.Disk == command.DiskFailed || s.Disk == command.DiskStalled {
 				unwritable = append(unwritable, site.Name+"/"+s.Name)

@@ -1,7 +1,7 @@
 package aclcmd
 
 import (
-	"fmt"
+	"context"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -9,7 +9,8 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/display"
-	"github.com/holdfast-db/holdfast/internal/acl"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/review"
+	"github.com/holdfast-db/holdfast/command"
 )
 
 func newACLPolicy() *cobra.Command {
@@ -52,7 +53,7 @@ func newPolicyRead() *cobra.Command {
 			return err
 		}
 		for _, w := range p.Warnings {
-			_, _ = fmt.Fprintln(cmd.ErrOrStderr(), "warning: "+w)
+			cmd.PrintErrln("warning: " + w)
 		}
 		return conn.LineTo(cliutil.DataOutput(cmd), p, "%s", p.Rules)
 	})
@@ -84,18 +85,7 @@ is "-". Rules use Consul's syntax, in HCL or JSON. The longest match wins:
 				return err
 			}
 
-			names := []string{rules}
-			if parsed, _, err := acl.Parse(rules); err == nil { // a comment may mention {site}
-				names = nil
-				for _, r := range parsed {
-					names = append(names, r.Name)
-				}
-			}
-			if err := checkPlaceholderSupport(cmd.Context(), c, names...); err != nil {
-				return err
-			}
-
-			p, found, err := findPolicy(cmd, c, args[0])
+			p, found, err := findByName(cmd, c.Policy, args[0])
 			if err != nil {
 				return err
 			}
@@ -106,7 +96,7 @@ is "-". Rules use Consul's syntax, in HCL or JSON. The longest match wins:
 			}
 
 			for _, w := range p.Warnings {
-				_, _ = fmt.Fprintln(cmd.ErrOrStderr(), w)
+				cmd.PrintErrln(w)
 			}
 			if strings.Contains(p.Rules, "deny") {
 				warnOfMirroredSecrets(cmd, c)
@@ -121,20 +111,20 @@ is "-". Rules use Consul's syntax, in HCL or JSON. The longest match wins:
 	}
 
 	cmd.Flags().StringVar(&description, "description", "", "description of the policy")
-	addAllowExpose(cmd)
+	review.AddFlags(cmd)
 	conn.Add(cmd)
 	return cmd
 }
 
-// findPolicy looks up a policy by name. A missing policy is not an error.
-func findPolicy(cmd *cobra.Command, c *client.Client, name string) (p client.Policy, found bool, err error) {
-	all, _, err := c.Policies(cmd.Context(), client.Consistent())
-	for _, p := range all {
-		if p.Name == name {
-			return p, true, nil
-		}
+// findByName looks up a policy or a role. A missing one is not an error.
+func findByName[T any](
+	cmd *cobra.Command, get func(context.Context, string, ...client.ReadOption) (T, client.Meta, error), name string,
+) (record T, found bool, err error) {
+	record, _, err = get(cmd.Context(), name, client.Consistent())
+	if command.ReasonOf(err) == command.ReasonNoSuchRecord {
+		return record, false, nil
 	}
-	return client.Policy{}, false, err
+	return record, err == nil, err
 }
 
 func newPolicyDelete() *cobra.Command {
@@ -146,7 +136,7 @@ func newPolicyDelete() *cobra.Command {
 		Args:    cliutil.Args(1, 1),
 	}
 	cmd.Flags().Bool("yes", false, cliutil.YesHelp)
-	addAllowExpose(cmd)
+	review.AddFlags(cmd)
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		p, _, err := c.Policy(cmd.Context(), args[0], client.Consistent())
 		if err != nil {
@@ -194,18 +184,17 @@ func newRolePut() *cobra.Command {
 	}
 	cmd.Flags().StringVar(&description, "description", "", "description of the role")
 	cmd.Flags().StringSliceVar(&policies, "policy", nil, "policies of the role, by name (comma-separated or repeated)")
-	addAllowExpose(cmd)
+	review.AddFlags(cmd)
 	cliutil.AddAllowClearing(cmd)
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
-		all, _, err := c.Roles(cmd.Context(), client.Consistent())
+		r, found, err := findByName(cmd, c.Role, args[0])
 		if err != nil {
 			return err
 		}
-		r, done := client.Role{Name: args[0]}, "created"
-		for _, there := range all {
-			if there.Name == args[0] {
-				r, done = there, "updated"
-			}
+		r.Name = args[0]
+		done := "created"
+		if found {
+			done = "updated"
 		}
 		cliutil.SetIfGiven(cmd, "description", &r.Description, description)
 		cliutil.SetIfGiven(cmd, "policy", &r.Policies, linksByName(policies))
@@ -225,7 +214,7 @@ func newRoleDelete() *cobra.Command {
 		Args:    cliutil.Args(1, 1),
 	}
 	cmd.Flags().Bool("yes", false, cliutil.YesHelp)
-	addAllowExpose(cmd)
+	review.AddFlags(cmd)
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		r, _, err := c.Role(cmd.Context(), args[0], client.Consistent())
 		if err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/review"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/delivery/document"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -44,10 +45,12 @@ func (f *grantFlags) policies(cmd *cobra.Command, c *client.Client, root string)
 				return nil, problem.New("remove the leading slash", "--%s-prefix %q must not begin with a slash", access, prefix)
 			case !strings.HasPrefix(prefix, root):
 				return nil, problem.New("write the whole prefix, as in "+root+prefix, "--%s-prefix %q is outside --root %q", access, prefix, root)
+			case review.Allowed(cmd).Has(command.EffectExpose):
 			case strings.Contains(prefix, "*"):
-				fmt.Fprintf(cmd.ErrOrStderr(), "warning: the * in the prefix %q is not a wildcard, and matches only a * in a key\n", prefix)
+				return nil, problem.New("remove the *, or give --allow expose",
+					"the * in the prefix %q is not a wildcard, and matches only a * in a key", prefix)
 			default:
-				if err := cliutil.CheckGrantedPrefix(cmd, c, prefix, "attach a policy with that rule"); err != nil {
+				if err := cliutil.CheckGrantedPrefix(cmd, c, prefix, "give --allow expose"); err != nil {
 					return nil, err
 				}
 			}
@@ -56,7 +59,7 @@ func (f *grantFlags) policies(cmd *cobra.Command, c *client.Client, root string)
 	}
 	for _, prefix := range f.read {
 		if !slices.Contains(f.write, prefix) && slices.ContainsFunc(f.write, func(outer string) bool { return strings.HasPrefix(prefix, outer) }) {
-			fmt.Fprintf(cmd.ErrOrStderr(),
+			cmd.PrintErrf(
 				"warning: the longest prefix decides, so the token cannot write under %q; remove that --read-prefix if it should\n", prefix)
 		}
 	}

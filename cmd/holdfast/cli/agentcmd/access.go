@@ -1,8 +1,8 @@
 package agentcmd
 
 import (
+	"cmp"
 	"fmt"
-	"net"
 	"net/netip"
 	"os"
 	"strings"
@@ -52,19 +52,19 @@ func parseRanges(flag string, given []string) (ranges []netip.Prefix, err error)
 	return ranges, nil
 }
 
-// exposures returns an error for each setting that leaves the node open to other hosts. They are fatal
-// only with --require-tls, because earlier releases accept all of them.
-func (c *Config) exposures(flags *pflag.FlagSet) (found []error) {
-	if c.TLS.Mode == agent.TLSOff && reachable(c.Raft) {
-		found = append(found, problem.New("add --tls auto, or --tls files", "any host that reaches the peer port %s can read all data", c.Raft))
+// checkRequireTLS enforces --require-tls.
+func (c *Config) checkRequireTLS() error {
+	switch {
+	case c.TLS.Mode == agent.TLSOff && reachable(c.Raft):
+		return problem.New("add --tls auto, or --tls files", "any host that reaches the peer port %s can read all data", c.Raft)
+	case reachable(c.HTTP):
+		return problem.New("use --https, and close the port with --http ''", "other hosts can use the client port %s without TLS", c.HTTP)
 	}
-	if reachable(c.HTTP) {
-		lacks := "TLS"
-		if c.TLS.ClientCAFile != "" {
-			lacks = "TLS, and without the certificate that --client-ca requires"
-		}
-		found = append(found, problem.New("use --https, and close the port with --http ''", "other hosts can use the client port %s without %s", c.HTTP, lacks))
-	}
+	return nil
+}
+
+// ineffectiveSafeguards returns an error for each setting that seems to protect the node, but does not.
+func (c *Config) ineffectiveSafeguards(flags *pflag.FlagSet) (found []error) {
 	for _, f := range []struct {
 		name  string
 		empty bool
@@ -99,28 +99,17 @@ func misspelledSafeguards(flags *pflag.FlagSet) (found []error) {
 	return found
 }
 
-// checkExposure rejects the first exposure if strict is set, and otherwise keeps all of them for the log.
-func (c *Config) checkExposure(flags *pflag.FlagSet, strict bool) error {
-	for _, err := range c.exposures(flags) {
-		if strict {
-			return fmt.Errorf("--require-tls is set, but %w", err)
+// checkExposure rejects plain ports and ineffective safeguards if requireTLS is set. Otherwise it keeps the latter for the log.
+func (c *Config) checkExposure(flags *pflag.FlagSet, requireTLS bool) error {
+	found := c.ineffectiveSafeguards(flags)
+	if !requireTLS {
+		for _, err := range found {
+			c.Warnings = append(c.Warnings, cliutil.Explain(err))
 		}
-		c.Warnings = append(c.Warnings, cliutil.Explain(err))
+		return nil
 	}
-	// This is never fatal, because the cluster's ACL mode is not known yet.
-	admitsAnyClient := !c.ACL.Enabled && c.TLS.ClientCAFile == "" && len(c.Access.Clients.Allow) == 0
-	if c.Role.MayVote() && reachable(c.HTTPS) && admitsAnyClient {
-		c.Warnings = append(c.Warnings, fmt.Sprintf("unless the cluster enforces ACLs, any host that reaches %s can read and write all keys; add --acl, --client-ca or --allow-clients",
-			c.HTTPS))
+	if err := cmp.Or(c.checkRequireTLS(), cmp.Or(found...)); err != nil {
+		return fmt.Errorf("--require-tls is set, but %w", err)
 	}
 	return nil
-}
-
-// reachable reports whether other hosts may be able to connect to a listen address.
-func reachable(address string) bool {
-	if address == "" || strings.HasPrefix(address, cliutil.UnixScheme) {
-		return false
-	}
-	host, _, _ := net.SplitHostPort(address)
-	return host != "localhost" && !net.ParseIP(host).IsLoopback()
 }

@@ -36,7 +36,7 @@ func TestAgent_BuildsConfigFromFlags(t *testing.T) {
 		"--timer-slack", "2ms", "--https", "n1.example:8501", "--tls", "auto", "--tls-secret-file", "/etc/secret", "--client-ca", "/etc/ca",
 		"--allow-clients", "10.1.2.3/8, 192.0.2.1", "--allow-nodes", "fd00::/8", "--proxies", "10.0.0.1", "--http-names", "KV.example",
 		"--max-connections", "7", "--max-connections-per-address", "6", "--rate-per-address", "5.5")
-	want := agentcmd.Config{Config: agent.Config{
+	want := agentcmd.Config{
 		Node: "n1", Site: "berlin", Home: true, Role: command.RoleVoter, DataDir: dir,
 		HTTP: "0.0.0.0:8500", HTTPS: "n1.example:8501", Raft: "[::]:8300",
 		TLS: agent.TLS{Mode: agent.TLSAuto, SecretFile: "/etc/secret", ClientCAFile: "/etc/ca"},
@@ -55,8 +55,7 @@ func TestAgent_BuildsConfigFromFlags(t *testing.T) {
 		Disk:       disk.Limits{Stall: 2 * time.Second, Slow: 50 * time.Millisecond, Reserve: 1 << 30},
 		StandbyDir: "/mnt/other", StandbyAfter: time.Minute,
 		LogLevel: hclog.Debug, LogJSON: true,
-		Version: cliutil.Version,
-	}, FaultSwitch: "/run/x.sock", TimerSlack: 2 * time.Millisecond, Safeguards: []string{"allow-clients", "allow-nodes", "client-ca"}}
+		Version: cliutil.Version, FaultSwitch: "/run/x.sock", TimerSlack: 2 * time.Millisecond, Safeguards: []string{"allow-clients", "allow-nodes", "client-ca"}}
 	got.Warnings = nil // see TestAgent_ReportsOpenPorts
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("%+v\ngot  %+v\nwant %+v", r, got, want)
@@ -69,7 +68,7 @@ func TestAgent_Defaults(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := agentcmd.Config{Config: agent.Config{
+	want := agentcmd.Config{
 		Node: "e1", Site: "east", Role: command.RoleLearner, DataDir: abs,
 		TLS: agent.TLS{Mode: agent.TLSOff}, Access: agent.Access{Clients: http.Access{Connections: http.DefaultConnections, PerAddress: http.DefaultPerAddress}},
 		HTTP: "127.0.0.1:8500", Raft: "127.0.0.1:8300", AdvertiseHTTP: "127.0.0.1:8500", AdvertiseRaft: "127.0.0.1:8300",
@@ -77,8 +76,7 @@ func TestAgent_Defaults(t *testing.T) {
 		History: command.Retention{Age: time.Hour, Changes: 1_000_000, Bytes: 1 << 30}, LogRetention: 512 << 20, LogOutage: 24 * time.Hour, ScrubPeriod: 24 * time.Hour,
 		SessionTTLMin: 10 * time.Second, OnceRetention: 15 * time.Minute, OnceBytes: 64 << 20, SessionBytes: 32 << 20,
 		Disk: disk.Limits{Stall: 1500 * time.Millisecond, Slow: 250 * time.Millisecond, Reserve: 128 << 20}, StandbyAfter: 30 * time.Second,
-		LogLevel: hclog.Info, Version: cliutil.Version,
-	}, TimerSlack: time.Millisecond}
+		LogLevel: hclog.Info, Version: cliutil.Version, TimerSlack: time.Millisecond}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("%+v\ngot  %+v\nwant %+v", r, got, want)
 	}

@@ -16,10 +16,6 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/otlp"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/feature/teams"
-	"github.com/holdfast-db/holdfast/http"
-	"github.com/holdfast-db/holdfast/node"
-	"github.com/holdfast-db/holdfast/store/disk"
 )
 
 // Config is the validated configuration of the agent command.
@@ -35,7 +31,9 @@ type Config struct {
 	TimerSlack time.Duration
 	// Tracing configures the export of traces, which is off if it has no endpoint.
 	Tracing otlp.Config
-	// Warnings describes the settings that leave the node open to other hosts, or put files at risk.
+	// Insecure allows ports beyond loopback that do not authenticate their callers.
+	Insecure bool
+	// Warnings describes the settings that have no effect, or put files at risk.
 	Warnings []string
 	// ignoredDataDir is the data-dir of the configuration file, if the node does not use it.
 	ignoredDataDir string
@@ -111,23 +109,28 @@ type agentFlags struct {
 	diskReserve               cliutil.ByteSize
 	removedSafeguards         []string
 	initial                   initialFlags
-	requireTLS                bool
+	requireTLS, strict        bool
 	withParent, validate      bool
 	config                    string
 }
 
 // NewCommand returns the agent command, which passes its validated configuration to run.
 func NewCommand(run Runner) *cobra.Command {
+	defaults := agent.DefaultConfig(command.RoleLearner)
 	f := agentFlags{
-		maxValue: command.DefaultMaxValue, historyBytes: cliutil.ByteSize(node.DefaultHistory.Bytes), logRetention: node.DefaultLogRetention,
-		onceBytes: http.DefaultOnceBytes, sessionBytes: teams.DefaultSessionBytes, diskReserve: cliutil.ByteSize(disk.DefaultLimits.Reserve),
+		Config:   Config{Config: defaults},
+		maxValue: cliutil.ByteSize(defaults.MaxValue), historyBytes: cliutil.ByteSize(defaults.History.Bytes),
+		logRetention: cliutil.ByteSize(defaults.LogRetention), onceBytes: cliutil.ByteSize(defaults.OnceBytes),
+		sessionBytes: cliutil.ByteSize(defaults.SessionBytes), diskReserve: cliutil.ByteSize(defaults.Disk.Reserve),
 	}
 	cmd := &cobra.Command{
 		Use:   "agent --node NAME --site NAME --data-dir DIR [flags]",
 		Short: "Run a node",
 		Long: `Run a node until it receives SIGTERM or you press Ctrl-C.
 
-holdfast init writes the --config files of a secure cluster.
+holdfast init writes the --config files of a secure cluster. A node refuses to
+start if other hosts could use one of its ports without authentication, unless
+you add --insecure.
 
 To form a cluster by hand, start its first voters at the home site with the same
 --bootstrap-expect, and with each other's addresses in --join. Nodes that you add
@@ -136,19 +139,18 @@ later need only --join. A node remembers its cluster after the first start.
 You can also set each flag with an environment variable, such as
 HOLDFAST_DATA_DIR for --data-dir, or as a key in the --config file. Flags
 override variables, and variables override the file.`,
-		Example: `  # Start the first of three voters at the home site
+		Example: `  # Start a node that holdfast init has configured
+  holdfast agent --config n1/holdfast.yaml
+
+  # Start the first of three voters at the home site by hand
   holdfast agent --node n1 --site home --home --data-dir /var/lib/holdfast \
-      --http 10.0.0.1:8500 --raft 10.0.0.1:8300 \
+      --acl --tls auto --tls-secret-file /etc/holdfast/tls-secret \
+      --https 10.0.0.1:8501 --http '' --raft 10.0.0.1:8300 \
       --bootstrap-expect 3 --join 10.0.0.2:8300,10.0.0.3:8300
 
-  # Add a learner at a remote site
-  holdfast agent --node e1 --site east --data-dir /var/lib/holdfast \
-      --http 10.1.0.1:8500 --raft 10.1.0.1:8300 --join 10.0.0.1:8300
-
-  # Add an edge at a shop behind NAT
-  holdfast agent --role edge --node shop-17-a --site shop-17 \
-      --data-dir /var/lib/holdfast --raft 192.168.1.10:8300 \
-      --join 10.0.0.1:8300,10.0.0.2:8300,10.0.0.3:8300`,
+  # Add a learner to a test cluster that has no authentication
+  holdfast agent --node e1 --site east --data-dir /var/lib/holdfast --insecure \
+      --http 10.1.0.1:8500 --raft 10.1.0.1:8300 --join 10.0.0.1:8300`,
 		Args: cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			f.chooseAddresses(cmd)
@@ -170,8 +172,11 @@ override variables, and variables override the file.`,
 				err = cfg.checkSafeguards(f.requireTLS, f.removedSafeguards)
 			}
 			cfg.Warnings = append(cfg.Warnings, cliutil.VisibleSecrets(cmd)...)
-			if err != nil || f.validate {
+			if err != nil {
 				return err
+			}
+			if f.validate {
+				return cfg.validatePorts(cmd)
 			}
 
 			ctx := cmd.Context()

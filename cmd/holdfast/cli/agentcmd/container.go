@@ -15,24 +15,16 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 )
 
-// chooseAddresses makes a node in the container image listen on all interfaces. Flags and variables
-// override that, but a configuration file does not, because its addresses may be those of the host.
-//
-// The exception is a node whose --require-tls forbids the image's plain client port, such as one from
-// holdfast init. It uses the addresses in its file.
+// chooseAddresses makes all interfaces the default in the container image, where a published port cannot reach loopback.
+// With --require-tls, the plain client port stays on loopback.
 func (f *agentFlags) chooseAddresses(cmd *cobra.Command) {
 	if !cliutil.InContainer() {
 		return
 	}
-	overridden := func(name string) bool {
-		_, inEnvironment := os.LookupEnv(cliutil.EnvName(name))
-		return inEnvironment || (cmd.Flags().Changed(name) && !cliutil.SetByFile(cmd, name))
-	}
-	followsFile := f.requireTLS && !overridden("http")
-	if !followsFile && !overridden("http") {
+	if !f.requireTLS && !cliutil.IsMentioned(cmd.Flags().Lookup("http")) {
 		f.HTTP = "0.0.0.0:8500"
 	}
-	if fromFile := followsFile && cliutil.SetByFile(cmd, "raft"); !fromFile && !overridden("raft") {
+	if !cliutil.IsMentioned(cmd.Flags().Lookup("raft")) {
 		f.Raft = "0.0.0.0:8300"
 	}
 }

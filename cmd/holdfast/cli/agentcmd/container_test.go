@@ -56,12 +56,12 @@ func TestReadConfig_ChoosesAddressesInContainer(t *testing.T) {
 		http, raft string
 	}{
 		{name: "no settings", file: "{}", http: "0.0.0.0:8500", raft: "0.0.0.0:8300"},
-		{name: "file", file: plain, http: "0.0.0.0:8500", raft: "0.0.0.0:8300"},
-		{name: "flag", file: plain, args: []string{"--raft=:3"}, http: "0.0.0.0:8500", raft: ":3"},
+		{name: "file", file: plain, http: "127.0.0.1:1", raft: "127.0.0.1:2"},
+		{name: "flag", file: plain, args: []string{"--raft=:3"}, http: "127.0.0.1:1", raft: ":3"},
 		{name: "variables", file: plain, env: map[string]string{"HOLDFAST_HTTP": "", "HOLDFAST_RAFT": ":3"}, http: "127.0.0.1:1", raft: ":3"},
 		{name: "require-tls", file: secure + "raft: 127.0.0.1:2", raft: "127.0.0.1:2"},
 		{name: "require-tls without raft", file: secure, raft: "0.0.0.0:8300"},
-		{name: "require-tls and flag", file: secure + "raft: 127.0.0.1:2", args: []string{"--http="}, raft: "0.0.0.0:8300"},
+		{name: "require-tls and flag", file: secure + "raft: 127.0.0.1:2", args: []string{"--http="}, raft: "127.0.0.1:2"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Setenv("HOLDFAST_CONTAINER", "1")

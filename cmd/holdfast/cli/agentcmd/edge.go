@@ -3,8 +3,8 @@ package agentcmd
 import (
 	"github.com/spf13/pflag"
 
+	"github.com/holdfast-db/holdfast/cmd/holdfast/agent"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/nodeflags"
-	"github.com/holdfast-db/holdfast/feature/edges/edge"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -39,7 +39,7 @@ func (c *Config) checkEdge(flags *pflag.FlagSet) error {
 		return problem.New("list the peer addresses of voters or learners in --join", "the edge %s has no node to follow", c.Node)
 	}
 	if !flags.Changed("scrub-period") {
-		c.ScrubPeriod = edge.DefaultVerifyPeriod
+		c.ScrubPeriod = agent.DefaultConfig(c.Role).ScrubPeriod
 	}
 	return nil
 }

@@ -6,38 +6,22 @@ import (
 	"testing"
 )
 
-func TestAgent_ReportsOpenPorts(t *testing.T) {
+func TestAgent_RequireTLSRejectsPlainPorts(t *testing.T) {
 	const https = "--tls auto --raft 10.0.0.1:8300 --https 10.0.0.1:8501"
 	for flags, want := range map[string]string{
-		"":                      "",
-		https:                   "",
-		https + " --http=":      "",
-		"--raft 10.0.0.1:8300":  "peer port",
-		https + " --http :8500": "client port",
-		https + " --http :8500 --client-ca ca.pem": "--client-ca requires",
-		https + " --client-ca=":                    "--client-ca is empty",
-		"--allow-clients=":                         "--allow-clients is empty",
-		"--allow-nodes=":                           "--allow-nodes is empty",
+		"":                                 "",
+		https:                              "",
+		https + " --http=":                 "",
+		"--raft 10.0.0.1:8300":             "peer port",
+		https + " --http :8500 --insecure": "client port",
+		https + " --client-ca=":            "--client-ca is empty",
+		"--allow-clients=":                 "--allow-clients is empty",
+		"--allow-nodes=":                   "--allow-nodes is empty",
 	} {
-		args := append(strings.Fields("agent --node e1 --site east --join n1:8300 "+flags), "--data-dir", t.TempDir())
-		cfg, _, err := ReadConfig(t.Context(), args)
-		if got := strings.Join(cfg.Warnings, "\n"); err != nil || !strings.Contains(got, want) || (got == "") != (want == "") {
-			t.Errorf("%s: got warnings %q and error %v, want a warning with %q", flags, got, err, want)
-		}
-		_, _, err = ReadConfig(t.Context(), append(args, "--require-tls"))
+		args := append(strings.Fields("agent --node e1 --site east --join n1:8300 --require-tls "+flags), "--data-dir", t.TempDir())
+		_, _, err := ReadConfig(t.Context(), args)
 		if (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
-			t.Errorf("%s --require-tls: got %v, want an error with %q", flags, err, want)
-		}
-	}
-}
-
-func TestAgent_WarnsOfHTTPSWithoutAuthentication(t *testing.T) {
-	const voter = "agent --node n2 --site home --home --role voter --join n1:8300 --tls auto --require-tls --https 10.0.0.1:8501 "
-	t.Setenv("HOLDFAST_TLS_SECRET", strings.Repeat("0123456789abcdef", 4))
-	for flags, want := range map[string]bool{"": true, "--acl": false, "--client-ca ca.pem": false, "--allow-clients 10.0.0.0/8": false} {
-		cfg, _, err := ReadConfig(t.Context(), append(strings.Fields(voter+flags), "--data-dir", t.TempDir()))
-		if got := strings.Join(cfg.Warnings, "\n"); err != nil || strings.Contains(got, "read and write all keys") != want {
-			t.Errorf("%s: got warnings %q and error %v", flags, got, err)
+			t.Errorf("%s: got %v, want an error with %q", flags, err, want)
 		}
 	}
 }

@@ -1,19 +1,14 @@
 package agentcmd
 
 import (
-	"time"
-
 	"github.com/spf13/pflag"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/nodeflags"
 	"github.com/holdfast-db/holdfast/feature/security/pki"
-	"github.com/holdfast-db/holdfast/http"
-	"github.com/holdfast-db/holdfast/node"
-	"github.com/holdfast-db/holdfast/store/disk"
 )
 
-// add defines the agent's flags, in the order of the help.
+// add defines the agent's flags, in the order of the help. f has their defaults.
 func (f *agentFlags) add(flags *pflag.FlagSet) {
 	flags.SortFlags = false
 	cliutil.InSection(flags, "Node flags", func(fs *pflag.FlagSet) {
@@ -28,16 +23,17 @@ func (f *agentFlags) add(flags *pflag.FlagSet) {
 	})
 
 	cliutil.InSection(flags, "Cluster flags", func(fs *pflag.FlagSet) {
-		fs.BoolVar(&f.Strict, "strict", false, "stop at a likely mistake: a forgotten safeguard, or an empty cluster in place of one whose nodes still call")
+		fs.BoolVar(&f.strict, "strict", true,
+			"refuse to start after a likely mistake, such as a missing data volume; --strict=false overrides the refusal")
 		fs.IntVar(&f.BootstrapExpect, "bootstrap-expect", 0, "number of voters that form a new cluster: 1, 3 or 5")
 		fs.StringSliceVar(&f.Join, "join", nil, "peer `addresses` of cluster members, comma-separated or repeated")
 		fs.StringVar(&f.initial.tokenHash, "initial-token-hash", "", "SHA-256 `hash` of a new cluster's management token, in place of holdfast acl bootstrap")
 		fs.StringVar(&f.initial.backup, "initial-backup", "", "`location` of a new cluster's backup; needs --initial-token-hash")
 		fs.StringSliceVar(&f.initial.recipients, "initial-backup-recipient", nil, "age public `keys` for which --initial-backup is encrypted")
-		fs.StringVar(&f.Datacenter, "datacenter", "dc1", "datacenter `name` that Consul clients see")
-		fs.IntVar(&f.RaftMultiplier, "raft-multiplier", 1, "factor for Raft's timeouts, 1 to 10; raise it for slow hosts or networks")
+		fs.StringVar(&f.Datacenter, "datacenter", f.Datacenter, "datacenter `name` that Consul clients see")
+		fs.IntVar(&f.RaftMultiplier, "raft-multiplier", f.RaftMultiplier, "factor for Raft's timeouts, 1 to 10; raise it for slow hosts or networks")
 		fs.IntVar(&f.LeaderPriority, "leader-priority", 0, "preference for this voter as the leader, 0 to 100; the highest value wins")
-		fs.DurationVar(&f.LeaderHoldOff, "leader-hold-off", node.DefaultLeaderHoldOff,
+		fs.DurationVar(&f.LeaderHoldOff, "leader-hold-off", f.LeaderHoldOff,
 			"time that a voter with a higher priority must be healthy and in sync before this node transfers leadership to it")
 	})
 
@@ -49,6 +45,7 @@ func (f *agentFlags) add(flags *pflag.FlagSet) {
 		fs.StringVar(&f.Raft, "raft", "127.0.0.1:8300", "listen `address` of the peer port, for traffic between nodes")
 		fs.StringVar(&f.AdvertiseHTTP, "advertise-http", "", "`address` at which clients reach this node (default: --http, or the host of --advertise-raft)")
 		fs.StringVar(&f.AdvertiseRaft, "advertise-raft", "", "`address` at which other nodes reach this node (default: --raft)")
+		fs.BoolVar(&f.Insecure, "insecure", false, "allow ports beyond loopback that other hosts can use without authentication")
 		fs.StringVar(&f.requiredHost, "require-host", "", "host `name` that must resolve to this host when the node first starts")
 	})
 
@@ -74,9 +71,9 @@ func (f *agentFlags) add(flags *pflag.FlagSet) {
 		fs.StringSliceVar(&f.allowClients, "allow-clients", nil, "CIDR `ranges` that may connect to the client ports, such as 10.0.0.0/8 (default: all)")
 		fs.StringSliceVar(&f.allowNodes, "allow-nodes", nil, "CIDR `ranges` that may connect to the peer port (default: all)")
 		fs.StringSliceVar(&f.proxies, "proxies", nil, "CIDR `ranges` of proxies whose X-Forwarded-For header is trusted")
-		fs.StringSliceVar(&f.Access.Clients.Names, "http-names", nil, "additional host `names` under which browsers open the web UI")
-		fs.IntVar(&f.Access.Clients.Connections, "max-connections", http.DefaultConnections, "maximum number of client connections; 0 means no limit")
-		fs.IntVar(&f.Access.Clients.PerAddress, "max-connections-per-address", http.DefaultPerAddress,
+		fs.StringSliceVar(&f.Access.Clients.Names, "http-names", nil, "additional host `names` under which clients and browsers reach this node")
+		fs.IntVar(&f.Access.Clients.Connections, "max-connections", f.Access.Clients.Connections, "maximum number of client connections; 0 means no limit")
+		fs.IntVar(&f.Access.Clients.PerAddress, "max-connections-per-address", f.Access.Clients.PerAddress,
 			"maximum number of connections from one client address; 0 means no limit")
 		fs.Float64Var(&f.Access.Clients.Rate, "rate-per-address", 0, "maximum requests per second from one client address; 0 means no limit")
 	})
@@ -85,37 +82,37 @@ func (f *agentFlags) add(flags *pflag.FlagSet) {
 		fs.Var(&f.maxValue, "max-value", "maximum size of a value, 1KiB to 32MiB")
 		fs.Var(&f.maxDataSize, "max-data-size", "quota for the total size of keys and values; 0 means no limit")
 		fs.StringVar(&f.defaultRead, "default-read", "stale", "consistency `mode` on a learner for reads that specify none: stale or leader")
-		fs.DurationVar(&f.SessionTTLMin, "session-ttl-min", http.DefaultSessionTTLMin, "minimum TTL of a session, 1s to 24h")
-		fs.DurationVar(&f.OnceRetention, "idempotency-retention", http.DefaultOnceRetention,
+		fs.DurationVar(&f.SessionTTLMin, "session-ttl-min", f.SessionTTLMin, "minimum TTL of a session, 1s to 24h")
+		fs.DurationVar(&f.OnceRetention, "idempotency-retention", f.OnceRetention,
 			"time for which the results of writes with idempotency keys are kept, 1s to 168h")
 		fs.Var(&f.sessionBytes, "session-bytes", "total size of sessions and lock waiters that ACL tokens share, 1MiB to 4GiB")
 		fs.Var(&f.onceBytes, "idempotency-bytes", "maximum total size of the kept results of writes with idempotency keys, 1MiB to 4GiB")
 	})
 
 	cliutil.InSection(flags, "History and replication flags", func(fs *pflag.FlagSet) {
-		fs.DurationVar(&f.History.Age, "history-age", node.DefaultHistory.Age, "minimum time for which changes are kept in the history")
-		fs.Uint64Var(&f.History.Changes, "history-changes", node.DefaultHistory.Changes, "minimum number of changes that are kept in the history")
+		fs.DurationVar(&f.History.Age, "history-age", f.History.Age, "minimum time for which changes are kept in the history")
+		fs.Uint64Var(&f.History.Changes, "history-changes", f.History.Changes, "minimum number of changes that are kept in the history")
 		fs.Var(&f.historyBytes, "history-bytes", "maximum size of retained history; overrides --history-age and --history-changes")
 		fs.Var(&f.logRetention, "log-retention", "maximum size of the Raft log that is kept for absent nodes")
-		fs.DurationVar(&f.LogOutage, "log-retention-outage", node.DefaultLogOutage, "longest outage after which a node can catch up from the Raft log")
+		fs.DurationVar(&f.LogOutage, "log-retention-outage", f.LogOutage, "longest outage after which a node can catch up from the Raft log")
 		fs.Var(&f.catchUpRate, "catchup-rate", "bandwidth limit for all state transfers that this node sends, in bytes per second; 0 means no limit")
 		fs.Var(&f.wanRate, "wan-rate", "bandwidth limit for replication and state transfers to each other site, in bytes per second; 0 means no limit")
 	})
 
 	cliutil.InSection(flags, "Disk flags", func(fs *pflag.FlagSet) {
-		fs.StringVar(&f.LogStore, "log-store", "wal", "storage `format` of the Raft log: wal or boltdb")
-		fs.DurationVar(&f.ScrubPeriod, "scrub-period", 24*time.Hour, "period in which all stored data is checked for corruption; 0 disables the check")
-		fs.DurationVar(&f.Disk.Stall, "disk-stall-limit", disk.DefaultLimits.Stall,
+		fs.StringVar(&f.LogStore, "log-store", f.LogStore, "storage `format` of the Raft log: wal or boltdb")
+		fs.DurationVar(&f.ScrubPeriod, "scrub-period", f.ScrubPeriod, "period in which all stored data is checked for corruption; 0 disables the check")
+		fs.DurationVar(&f.Disk.Stall, "disk-stall-limit", f.Disk.Stall,
 			"time after which a disk operation counts as stalled, which makes a leader give up leadership")
-		fs.DurationVar(&f.Disk.Slow, "slow-disk-limit", disk.DefaultLimits.Slow, "mean latency of Raft log appends at which the disk counts as slow")
+		fs.DurationVar(&f.Disk.Slow, "slow-disk-limit", f.Disk.Slow, "mean latency of Raft log appends at which the disk counts as slow")
 		fs.Var(&f.diskReserve, "disk-reserve", "free space below which the disk counts as full")
 		fs.StringVar(&f.StandbyDir, "standby-data-dir", "", "empty `directory` on another disk, used if the disk of --data-dir fails; needs --join")
-		fs.DurationVar(&f.StandbyAfter, "standby-after", 30*time.Second,
+		fs.DurationVar(&f.StandbyAfter, "standby-after", f.StandbyAfter,
 			"time for which the disk of --data-dir must be stalled before the node switches to --standby-data-dir")
 	})
 
 	cliutil.InSection(flags, "Logging, tracing and process flags", func(fs *pflag.FlagSet) {
-		fs.StringVar(&f.logLevel, "log-level", "info", "log `level`: trace, debug, info, warn or error")
+		fs.StringVar(&f.logLevel, "log-level", f.LogLevel.String(), "log `level`: trace, debug, info, warn or error")
 		fs.StringVar(&f.logFormat, "log-format", "text", "log `format`: text or json")
 		fs.StringVar(&f.Tracing.Endpoint, "otlp-endpoint", "", "`URL` of an OTLP/HTTP collector for traces (default: no tracing)")
 		fs.Float64Var(&f.Tracing.Ratio, "trace-ratio", 0, "fraction of the requests without a traceparent header that are traced, 0 to 1")
@@ -169,13 +166,15 @@ var Details = map[string]string{
 		"unstable.",
 	"http": "The default accepts connections only from this host. A Unix socket is written as " +
 		"unix:///run/holdfast.sock.",
-	"raft":             "The default accepts connections only from this host.",
+	"raft": "The default accepts connections only from this host.",
+	"insecure": "Without it, a client port beyond loopback needs ACLs that deny by default, or --client-ca on HTTPS, and a peer port " +
+		"needs a cluster that requires TLS. It turns no authentication off.",
 	"advertise-http":   "Set it if the node is behind NAT.",
 	"advertise-raft":   "It is required if --raft listens on all interfaces. It can change at a restart.",
 	"http-names":       "The names that a node starts with are also added to its --tls auto certificate.",
 	"max-connections":  "Each stream and each blocking query uses one connection.",
 	"rate-per-address": "Further requests get status 429 with a Retry-After header.",
-	"max-value":        "Use the same value on all nodes. Replicating large values delays all other writes.",
+	"max-value":        "Use the same value on all nodes. Raising it also raises the limit of a transaction. Replicating large values delays all other writes.",
 	"max-data-size": "At the quota, puts fail with status 507. Reads and deletes continue, and deleting keys helps immediately." +
 		" The leader's setting applies, so use the same value on all voters.",
 	"default-read": "Use leader for clients that expect to read immediately what was written elsewhere, as on a voter. Their " +

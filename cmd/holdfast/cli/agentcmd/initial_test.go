@@ -7,8 +7,8 @@ import (
 )
 
 func TestCheckHost_StopsOnlyANewNodeOnAnotherHost(t *testing.T) {
-	c := Config{requiredHost: "localhost"}
-	c.DataDir = t.TempDir()
+	c := Config{requiredHost: "localhost",
+		DataDir: t.TempDir()}
 	if err := c.checkHost(); err != nil {
 		t.Errorf("on its own host: %v", err)
 	}

@@ -24,9 +24,10 @@ import (
 const configPeriod = time.Second
 
 // WatchConfig reloads the configuration when its file changes, on SIGUSR1, and on SIGHUP unless
-// that stops the node. It applies the access rules and the log level. All other settings need a
-// restart. It returns when ctx is cancelled.
-func WatchConfig(ctx context.Context, cfg Config, live *atomic.Pointer[agent.Access], loggers *agent.Loggers) {
+// that stops the node. It applies the access rules and the log level, and stores each valid configuration
+// in live, where a promoted learner finds its secret file. All other settings need a restart.
+// It returns when ctx is cancelled.
+func WatchConfig(ctx context.Context, cfg Config, live *atomic.Pointer[agent.Config], loggers *agent.Loggers) {
 	log, reload := loggers.Node, make(chan os.Signal, 1)
 	signal.Notify(reload, syscall.SIGUSR1)
 	if signal.Ignored(syscall.SIGHUP) {
@@ -58,8 +59,8 @@ func WatchConfig(ctx context.Context, cfg Config, live *atomic.Pointer[agent.Acc
 			continue
 		}
 
-		if access := next.Access; !reflect.DeepEqual(access, *live.Load()) {
-			live.Store(&access)
+		previous := live.Swap(new(next.Config))
+		if access := next.Access; !reflect.DeepEqual(access, previous.Access) {
 			log.Info("applied new access settings")
 			for _, name := range access.Clients.Names {
 				if cfg.TLS.Mode == agent.TLSAuto && cfg.HTTPS != "" && !slices.Contains(cfg.Access.Clients.Names, name) {

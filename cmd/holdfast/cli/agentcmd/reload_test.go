@@ -37,12 +37,12 @@ func TestAgent_ReloadsAccessRulesFromConfigFile(t *testing.T) {
 	r := clitest.RunWith(t, func(ctx context.Context, cfg agentcmd.Config) error {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
-		var live atomic.Pointer[agent.Access]
-		live.Store(&cfg.Access)
+		var live atomic.Pointer[agent.Config]
+		live.Store(&cfg.Config)
 		go agentcmd.WatchConfig(ctx, cfg, &live, &agent.Loggers{Node: logger, Raft: logger})
 		allowed := func() string {
 			var list []string
-			for _, p := range live.Load().Clients.Allow {
+			for _, p := range live.Load().Access.Clients.Allow {
 				list = append(list, p.String())
 			}
 			return strings.Join(list, " ")

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/devtools/cutnet"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/devtools/devcluster"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/transport"
 )
@@ -34,6 +35,7 @@ func Run(ctx context.Context, cfg Config) error {
 		limitMemory(ctx, cfg.MaxValue, ceiling)
 	}
 	raiseMaxProcs()
+	http.DisableRouterDebugging()
 	if os.Getenv("NOTIFY_SOCKET") != "" || os.Getpid() == 1 {
 		// A service or a container has no terminal that could hang up. SIGHUP comes from an operator or a
 		// log rotation that wants a reload, as Consul does one.
@@ -90,13 +92,14 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 
 	if cfg.ConfigFile != "" {
-		var live atomic.Pointer[agent.Access]
-		live.Store(&cfg.Access)
-		host.Access = live.Load
+		var live atomic.Pointer[agent.Config]
+		live.Store(&cfg.Config)
+		host.Access = func() *agent.Access { return &live.Load().Access }
+		host.SecretFile = func() string { return live.Load().TLS.SecretFile }
 		go WatchConfig(ctx, cfg, &live, host.Loggers)
 	}
 
-	return agent.Run(ctx, cfg.Config, host)
+	return agent.Run(ctx, cfg.nodeConfig(), host)
 }
 
 // A Runner runs a node with a validated configuration until ctx is cancelled. It returns nil after

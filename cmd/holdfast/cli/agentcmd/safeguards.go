@@ -24,8 +24,8 @@ func (c *Config) recordedSafeguards() []string {
 	return strings.Fields(string(text))
 }
 
-// checkSafeguards reports each flag that has protected the node's ports and is now missing, unless removed
-// names it. That is fatal only with --require-tls or in strict mode, because earlier releases accept it.
+// checkSafeguards rejects the configuration if a flag that has protected the node's ports is now missing, unless removed
+// names it. With --strict=false and without --require-tls, it only warns.
 func (c *Config) checkSafeguards(requireTLS bool, removed []string) error {
 	isSet := map[string]bool{
 		"client-ca": c.TLS.ClientCAFile != "", "require-tls": requireTLS,
@@ -42,7 +42,7 @@ func (c *Config) checkSafeguards(requireTLS bool, removed []string) error {
 		if forgotten && (name != "client-ca" || c.HTTPS != "") { // a closed port needs no protection
 			err := problem.New("set it again, or confirm once with --remove-safeguard "+name,
 				"--%s has protected this node's ports, but is no longer set", name)
-			if requireTLS || c.Strict {
+			if requireTLS || !c.StartAnyway {
 				return err
 			}
 			c.Warnings = append(c.Warnings, cliutil.Explain(err))

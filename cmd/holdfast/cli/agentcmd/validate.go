@@ -24,7 +24,7 @@ import (
 // check validates the flags and returns the resulting configuration.
 func (f agentFlags) check() (Config, error) {
 	c := f.Config
-	c.Version = cliutil.Version
+	c.Version, c.StartAnyway = cliutil.Version, !f.strict
 	if token, err := pki.ParseToken(c.TLS.JoinToken); err == nil {
 		c.Site = cmp.Or(c.Site, token.Site)
 		if token.Role == command.RoleEdge {

@@ -19,18 +19,9 @@ func CheckPrefix(cmd *cobra.Command, prefix string, selected []string) error {
 	switch {
 	case cliutil.AllSet(cmd, "all"), strings.HasSuffix(prefix, "/"):
 	case prefix == "":
-		return Doubt(cmd, problem.New("check for an unset shell variable, or add --all", "the prefix is empty, which means the whole store"))
+		return cliutil.Doubt(cmd, problem.New("check for an unset shell variable, or add --all", "the prefix is empty, which means the whole store"))
 	case beside >= 0:
-		return Doubt(cmd, problem.New("end it with a slash, or add --all", "the prefix %q also matches %q", prefix, selected[beside]))
+		return cliutil.Doubt(cmd, problem.New("end it with a slash, or add --all", "the prefix %q also matches %q", prefix, selected[beside]))
 	}
 	return nil
-}
-
-// Doubt is like cliutil.WarnOrRefuse, but never refuses a dry run.
-func Doubt(cmd *cobra.Command, mistake error) error {
-	if cliutil.AllSet(cmd, "dry-run") {
-		cliutil.Warner(cmd)(mistake.Error())
-		return nil
-	}
-	return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), mistake)
 }

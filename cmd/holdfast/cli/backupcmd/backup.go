@@ -5,7 +5,6 @@ package backupcmd
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
@@ -34,7 +33,7 @@ snapshot file instead, use "holdfast snapshot save".`,
   holdfast backup status`,
 	}
 	return cliutil.Group(cmd, newBackupSet(), newBackupStatus(), newBackupRequire(), newBackupOff(), newBackupAcknowledge(),
-		NewJournalCommand(), NewJournalsCommand())
+		newJournalCommand(), newJournalsCommand())
 }
 
 // reportLimit is the longest time that a backup writer needs to report to a new leader or to pick
@@ -57,7 +56,6 @@ func awaitBackup(ctx context.Context, c *client.Client, limit time.Duration, don
 }
 
 func newBackupStatus() *cobra.Command {
-	var strict bool
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show the backup's state and coverage",
@@ -66,11 +64,11 @@ restored from history, the backup and each journal.
 
 Exit status: 0 if the backup is up to date; 1 if it is failing or behind, its
 check has failed, a required journal is not in sync, or a loss of coverage has
-not been acknowledged; 2 if no node responds. If no backup is configured, the
-status is 1 with --strict, and otherwise 0 with a warning.`,
-		Example: `  holdfast backup status --strict`,
+not been acknowledged; 2 if no node responds. Without a backup, the status is 1
+unless a journal is in sync.`,
+		Example: `  holdfast backup status`,
 	}
-	cmd.Flags().BoolVar(&strict, "strict", false, "fail if no backup is configured")
+	strict := cmd.Flags().Bool("strict", false, "fail if no backup is configured, even if a journal is in sync")
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		b, err := awaitBackup(cmd.Context(), c, reportLimit, func(b *command.Backup, _ time.Duration) bool { return b.Journal != nil || b.Settings == nil })
 		if err != nil {
@@ -79,11 +77,11 @@ status is 1 with --strict, and otherwise 0 with a warning.`,
 		if err := cmp.Or(printBackup(cmd, conn, &b), backupProblem(&b), requiredProblem(cmd.Context(), c, b.Required)); err != nil || b.Settings != nil {
 			return err
 		}
-		if strict {
-			return problem.New("start one with holdfast backup set --to LOCATION", "the cluster has no backup")
+		journals, _ := c.Journals(cmd.Context()) // a journal that cannot be listed does not count
+		if !*strict && slices.ContainsFunc(journals, func(j command.Journal) bool { return j.State == command.JournalCaughtUp }) {
+			return nil
 		}
-		fmt.Fprintln(cmd.ErrOrStderr(), "warning: the exit status is 0 although the cluster has no backup; use --strict in monitoring scripts")
-		return nil
+		return problem.New("start one with holdfast backup set --to LOCATION", "the cluster has no backup")
 	})
 }
 
@@ -91,7 +89,6 @@ func newBackupSet() *cobra.Command {
 	var (
 		given command.BackupSettings
 		wait  time.Duration
-		yes   bool
 	)
 	cmd := &cobra.Command{
 		Use:   "set",
@@ -122,21 +119,21 @@ means that the settings are stored.`,
 		}
 		keep, _ := units.ParseSpan(given.Keep) // the node rejects invalid durations
 		baseEvery, _ := units.ParseSpan(s.BaseEvery)
-		if err := checkRetention(cmd, keep, cmp.Or(baseEvery, journal.DefaultBaseEvery)); err != nil {
+		if err := checkRetention(keep, cmp.Or(baseEvery, journal.DefaultBaseEvery)); err != nil {
 			return err
 		}
-		if err := storeBackup(cmd, c, s, b.ModifyIndex, yes); err != nil {
+		if err := storeBackup(cmd, c, s, b.ModifyIndex); err != nil {
 			return err
 		}
 
 		before := b
 		if b, err = awaitBackup(ctx, c, wait, func(b *command.Backup, waited time.Duration) bool {
-			if b = ignoringPlacement(*b); b.Journal != nil && b.Journal.Problem != "" {
+			if b.Journal != nil && b.Journal.Problem != "" {
 				// Do not trust the problem until reportLimit has passed, because the writer may
 				// still be using the previous settings.
 				return waited > reportLimit
 			}
-			upToDate := b.Journal != nil && b.Journal.State == "level"
+			upToDate := b.Journal != nil && b.Journal.State == command.JournalCaughtUp
 			return b.Check != nil && upToDate && (len(b.UnrecordedMoves) == 0 || waited > reportLimit)
 		}); err != nil {
 			return err
@@ -146,7 +143,7 @@ means that the settings are stored.`,
 		if err := printBackup(cmd, conn, &b); err != nil || wait == 0 {
 			return err
 		}
-		if err := backupProblem(ignoringPlacement(b)); err != nil || b.Settings == nil || b.Check != nil {
+		if err := backupProblem(&b); err != nil || b.Settings == nil || b.Check != nil {
 			return err
 		}
 
@@ -166,15 +163,15 @@ means that the settings are stored.`,
 	flags.StringVar(&given.CheckAt, "check-at", "", "time of the nightly trial restore, in UTC (default 03:00)")
 	flags.StringSliceVar(&given.Recipients, "recipient", nil, "public age keys to encrypt the backup for")
 	flags.StringVar(&given.IdentityFile, "identity-file", "", "path on the nodes of the secret age key, used for trial restores and undo")
-	review.AddFlags(cmd, review.Released{"override": {command.EffectWeakenBackup}})
+	review.AddFlags(cmd)
 	cliutil.AddAllowClearing(cmd)
-	flags.BoolVar(&yes, "yes", false, cliutil.YesHelp)
+	cliutil.AcceptYes(cmd)
 	flags.DurationVar(&wait, "wait", 20*time.Second, "how long to wait for the first trial restore")
 	return cmd
 }
 
 // storeBackup confirms the effects of the settings, and stores them if the current ones are still at index.
-func storeBackup(cmd *cobra.Command, c *client.Client, s *command.BackupSettings, index uint64, yes bool) error {
+func storeBackup(cmd *cobra.Command, c *client.Client, s *command.BackupSettings, index uint64) error {
 	set := func(ctx context.Context) error { return c.SetBackup(ctx, s) }
 	plan, err := client.DryRun(cmd.Context(), set)
 	if err != nil {
@@ -183,31 +180,12 @@ func storeBackup(cmd *cobra.Command, c *client.Client, s *command.BackupSettings
 	if fs := cmd.Flags(); len(s.Recipients) == 0 && (fs.Changed("recipient") || (fs.Changed("identity-file") && s.IdentityFile != "")) {
 		plan.Add(command.Effect{Kind: command.EffectWeakenBackup, Summary: "the backup is not encrypted, because it has no --recipient"})
 	}
-	var action string
-	required := slices.IndexFunc(plan.Effects, func(e command.Effect) bool { return e.Required })
-	if required >= 0 && cliutil.AllSet(cmd, "override") && cliutil.MustConfirm(cmd, yes) {
-		action = cliutil.Printable("continue although " + plan.Effects[required].Summary)
-	}
-	ctx, err := review.Confirm(cmd, plan, action)
+	ctx, err := review.Confirm(cmd, plan, "")
 	if err != nil {
 		return err
 	}
 	s.Override = review.Allowed(cmd).Has(command.EffectWeakenBackup) // The writer may find a conflict that the node could not see.
 	return cliutil.IfUnchanged(ctx, index, set)
-}
-
-// ignoringPlacement returns the status that b would have outside a data directory. Strict mode ignores nothing.
-func ignoringPlacement(b command.Backup) *command.Backup {
-	if cliutil.Strict() || b.Journal == nil || b.Journal.State != "failing" || !b.Journal.IsMisplaced() {
-		return &b
-	}
-	j := *b.Journal
-	j.Problem, j.State = "", "level"
-	if j.Lag < 0 || j.LagSeconds > reportLimit.Seconds() {
-		j.State = "behind"
-	}
-	b.Journal = &j
-	return &b
 }
 
 // mergeBackupSettings returns the current settings, which may be nil, overlaid with the settings on
@@ -266,7 +244,7 @@ func newBackupOff() *cobra.Command {
 	})
 
 	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
-	review.AddFlags(cmd, nil)
+	review.AddFlags(cmd)
 	return cmd
 }
 
@@ -298,7 +276,7 @@ attempts to record a move of the backup at a location that is gone.`,
 		}
 		if name == "" || name == command.BackupJournal {
 			for _, location := range before.UnrecordedMoves {
-				fmt.Fprintf(cmd.ErrOrStderr(),
+				cmd.PrintErrf(
 					"note: the cluster no longer tries to record that the backup has left %q; do not take that location for complete\n", location)
 			}
 		}

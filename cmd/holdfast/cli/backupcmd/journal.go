@@ -110,7 +110,7 @@ func (f *JournalFlags) forWriting(cmd *cobra.Command) (journal.Store, journal.Re
 	}
 	s, err := f.locate()
 	if dir, ok := s.(journal.Dir); ok {
-		if err := cliutil.CheckOutsideDataDir(cmd, string(dir)); err != nil {
+		if err := cliutil.CheckOutsideDataDir(string(dir)); err != nil {
 			return nil, nil, err
 		}
 		if err := dir.Make(); err != nil {
@@ -146,8 +146,8 @@ func (f *JournalFlags) Open(ctx context.Context) (*journal.Reader, error) {
 	return r, nil
 }
 
-// NewJournalCommand returns the command "holdfast backup journal".
-func NewJournalCommand() *cobra.Command {
+// newJournalCommand returns the command "holdfast backup journal".
+func newJournalCommand() *cobra.Command {
 	var (
 		conn        cliutil.Conn
 		files       JournalFlags
@@ -190,7 +190,7 @@ the files to quarantine, asks for confirmation, quarantines them and exits.`,
 			return problem.New("use 1 to 64 letters, digits, dots, dashes and underscores; the name \"backup\" is reserved",
 				"--name %q is not a valid journal name", cfg.Name)
 		}
-		if err := checkRetention(cmd, cfg.Keep, cfg.BaseEvery); err != nil {
+		if err := checkRetention(cfg.Keep, cfg.BaseEvery); err != nil {
 			return err
 		}
 
@@ -241,12 +241,12 @@ the files to quarantine, asks for confirmation, quarantines them and exits.`,
 
 // checkRetention objects to a retention such as 6m that was probably meant in months. A deliberately short
 // retention comes with frequent base snapshots.
-func checkRetention(cmd *cobra.Command, keep, baseEvery time.Duration) error {
+func checkRetention(keep, baseEvery time.Duration) error {
 	if keep < time.Minute || keep >= time.Hour || baseEvery <= time.Hour {
 		return nil
 	}
-	return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("give the retention in days, such as 180d, or set --base-every to 1h or less",
-		"--keep is only %v, because m means minutes, not months", keep))
+	return problem.New("give the retention in days, such as 180d, or set --base-every to 1h or less",
+		"--keep is only %v, because m means minutes, not months", keep)
 }
 
 // warnOfMovedJournal warns if the journal had another location, which cannot show that it is incomplete.
@@ -256,7 +256,7 @@ func warnOfMovedJournal(cmd *cobra.Command, c *client.Client, cfg *journal.Confi
 	all, _ := c.Journals(ctx) // the token may not be allowed to list journals
 	for _, j := range all {
 		if j.Name == cfg.Name && j.Location != "" && j.Location != cfg.Store.String() {
-			cliutil.Warner(cmd)(fmt.Sprintf("journal %s was written to %s until now; a recovery from there would lack all later writes", j.Name, j.Location))
+			cliutil.Warnf(cmd, "journal %s was written to %s until now; a recovery from there would lack all later writes", j.Name, j.Location)
 		}
 	}
 }
@@ -312,7 +312,7 @@ func checkCanClaim(cmd *cobra.Command, cfg *journal.Config, override, yes bool) 
 	case !override || !conflict.Overridable:
 		return problem.New(conflict.Remedy(), "%w", err)
 	}
-	fmt.Fprintln(cmd.ErrOrStderr(), cliutil.Printable(conflict.Reason))
+	cmd.PrintErrln(cliutil.Printable(conflict.Reason))
 	return cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, yes), "override this check")
 }
 
@@ -328,7 +328,7 @@ as --recipient to encrypt, and FILE as --identity-file to decrypt.`,
 			if args[0] == "-" {
 				return problem.New("name a file, such as backup.key", "the secret key cannot go to standard output, which gets the public key")
 			}
-			if err := cliutil.CheckOutsideDataDir(cmd, args[0]); err != nil {
+			if err := cliutil.CheckOutsideDataDir(args[0]); err != nil {
 				return err
 			}
 			secret, public, err := journal.NewKey()
@@ -351,7 +351,7 @@ func newJournalForget() *cobra.Command {
 		Example: `  holdfast backup journal forget offsite`,
 		Args:    cliutil.Args(1, 1),
 	}
-	review.AddFlags(cmd, nil)
+	review.AddFlags(cmd)
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		if err := review.Run(cmd, "", func(ctx context.Context) error { return c.ForgetJournal(ctx, args[0]) }); err != nil {
 			return err
@@ -360,8 +360,8 @@ func newJournalForget() *cobra.Command {
 	})
 }
 
-// NewJournalsCommand returns the command "holdfast backup journals".
-func NewJournalsCommand() *cobra.Command {
+// newJournalsCommand returns the command "holdfast backup journals".
+func newJournalsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "journals",
 		Short:   "List journals and their lag",
@@ -406,14 +406,14 @@ func checkEncryption(cmd *cobra.Command, cfg *journal.Config) error {
 		if c, err := journal.List(cmd.Context(), cfg.Store); err == nil && c.HasEncrypted() {
 			return nil
 		}
-		return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New(addRecipient+", or remove --identity-file",
-			"the journal is not encrypted, because --identity-file only decrypts"))
+		return problem.New(addRecipient+", or remove --identity-file",
+			"the journal is not encrypted, because --identity-file only decrypts")
 	}
 	if c, err := journal.List(cmd.Context(), cfg.Store); err == nil && !c.EncryptedSince(time.Now()).IsZero() {
 		cliutil.Warner(cmd)("the journal keeps unencrypted files from before it was encrypted, until --keep expires them; to remove them sooner, move to a new location and delete this one")
 	}
 	if err := cfg.CheckIdentity(); err != nil {
-		return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("check --recipient and --identity-file", "%w", err))
+		return problem.New("check --recipient and --identity-file", "%w", err)
 	}
 	return nil
 }

@@ -10,7 +10,6 @@ import (
 	"io"
 	"iter"
 	"strings"
-	"sync"
 	"time"
 	"unicode/utf8"
 
@@ -69,17 +68,8 @@ before the following changes, and the command then fails.`,
 			lost.WarnIfEndUnknown(cmd.ErrOrStderr(), r)
 
 			cliutil.ProtectOutput(cmd)
-			warn := sync.OnceFunc(func() {
-				cliutil.Warner(cmd)("the listing omits the source's ACL mode and mirrors, so a restore from it cannot check them; set " +
-					cliutil.StrictVariable + "=1 to include them")
-			})
 			return cmp.Or(cliutil.Buffered(cmd.OutOrStdout(), func(w io.Writer) error {
 				return printJournal(cmd.Context(), r, prefix, from, to, asJSON, func(ch client.Change, marks journalMarks) error {
-					// The "journal write" of protocol version 7 rejects unknown fields.
-					if (marks.ACLMode != "" || len(marks.Mirrored) > 0) && !cliutil.Strict() {
-						marks.ACLMode, marks.Mirrored = "", nil
-						warn()
-					}
 					return printChange(w, ch, marks, asJSON)
 				})
 			}), r.Err(), incomplete)
@@ -126,7 +116,7 @@ func printJournal(
 				first = base.To
 			}
 		}
-		start := journal.Point{Found: command.Found{Moment: first}, Span: s}
+		start := journal.Point{Moment: first, Span: s}
 		if withSource {
 			covered.readSource(ctx, r, start, to)
 		}
@@ -236,7 +226,7 @@ restore it, but not continue it.`,
 		},
 	}
 	files.addRecipients(cmd)
-	review.AddFlags(cmd, review.Released{"partial": {command.EffectMassDelete}})
+	review.AddFlags(cmd)
 	return cmd
 }
 

@@ -6,7 +6,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/lostwrites"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/review"
@@ -40,7 +39,7 @@ also been changed at the new home site is a conflict, and is kept unless you use
 repeat the command to recover the rest. Changes to tokens and settings are
 listed, but not recovered, except for prefixes that "holdfast backup require"
 has added. If a journal shows locks that were acquired in the lost writes, the
-command names them, and pauses locks until their holders have had time to stop.
+command names them, and pauses them until you end the pause.
 
 "holdfast recover" does the same for the backup and all sites at once.
 
@@ -69,7 +68,7 @@ was rejected, 2 if the recovery was interrupted.`,
 	flags.StringVar(&f.prefix, "prefix", "", "key prefix to recover (default: all keys)")
 	flags.Var((*positiveFlag)(&f.after), "after-rev", "last revision of the timeline that the cluster still has (default: found from its history)")
 	flags.Bool("all", false, AllHelp)
-	review.AddFlags(cmd, review.Released{"allow-foreign": {command.EffectMismatch}, "allow-permanent": {command.EffectLifetime}, "": {command.EffectOverwrite}})
+	review.AddFlags(cmd)
 	flags.BoolVar(&f.dryRun, "dry-run", false, "list the changes without applying them")
 	flags.BoolVar(&f.force, "force", false, "also overwrite keys that were changed at the new home site")
 	flags.BoolVar(&f.yes, "yes", false, "do not ask for confirmation")
@@ -85,7 +84,7 @@ func (f *recovery) run(cmd *cobra.Command) error {
 	}
 	p := lost.New(c, lost.Options{
 		Prefix: f.prefix, After: f.after, Force: f.force, Permanent: review.Allowed(cmd).Has(command.EffectLifetime),
-		Strict: cliutil.Strict() && !f.dryRun, Notes: cmd.ErrOrStderr(),
+		Notes: cmd.ErrOrStderr(),
 	})
 	if err := f.read(ctx, p); err != nil {
 		return err
@@ -93,7 +92,7 @@ func (f *recovery) run(cmd *cobra.Command) error {
 	if err := p.Compare(ctx); err != nil {
 		return err
 	}
-	if err := f.confirm(cmd, c, p); err != nil {
+	if err := f.confirm(cmd, p); err != nil {
 		return err
 	}
 	verb := "would recover"
@@ -130,7 +129,7 @@ func (f *recovery) read(ctx context.Context, p *lost.Plan) error {
 }
 
 // confirm shows the plan, and asks once.
-func (f *recovery) confirm(cmd *cobra.Command, c *client.Client, p *lost.Plan) error {
+func (f *recovery) confirm(cmd *cobra.Command, p *lost.Plan) error {
 	if !f.conn.JSON {
 		if err := lostwrites.Print(cmd, p.Keys); err != nil {
 			return err
@@ -145,7 +144,6 @@ func (f *recovery) confirm(cmd *cobra.Command, c *client.Client, p *lost.Plan) e
 			return err
 		}
 	}
-	p.Effects.Enforced = len(p.Effects.Effects) > 0 && review.IsEnforced(cmd.Context(), c)
 	_, err := review.Confirm(cmd, p.Effects, p.Action())
 	return err
 }

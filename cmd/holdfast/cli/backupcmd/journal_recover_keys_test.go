@@ -14,7 +14,6 @@ import (
 )
 
 func TestJournalRecover_ObjectsAtANodeThatCannotReportDeletesAndRenewals(t *testing.T) {
-	t.Setenv("HOLDFAST_STRICT", "1")
 	for _, reports := range []bool{false, true} {
 		clitest.NewStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
 			if r.Method != http.MethodGet {
@@ -42,7 +41,7 @@ func TestJournalRecover_ObjectsAtANodeThatCannotReportDeletesAndRenewals(t *test
 		p.Keys = nil // only the effects remain to be confirmed
 		cmd := newJournalRecover()
 		cmd.SetContext(t.Context())
-		if err := new(recovery).confirm(cmd, c, p); (err == nil) != reports {
+		if err := new(recovery).confirm(cmd, p); (err == nil) != reports {
 			t.Errorf("the node reports such writes: %t; the guard returns %v", reports, err)
 		}
 	}

@@ -17,10 +17,10 @@ func TestBackupCommands_RejectAmbiguousInput(t *testing.T) {
 	dir := t.TempDir()
 	clitest.Run(t, "", "restore", "--from", dir, "-o", "", "--yes").WantError(t, "--output is empty")
 	clitest.Run(t, "", "undo", "a/", "--rev=1", "--from=").WantError(t, "--from is empty")
-	clitest.Run(t, "", "journal", "--name=v", "--to", dir, "--recipient=").WantError(t, "--recipient is empty")
-	clitest.Run(t, "", "journal", "write", dir, "--recipient=").WantError(t, "--recipient is empty")
-	clitest.Run(t, "", "journal", "verify", "s3://bucket/a?region=&endpoint="+node.URL).WantError(t, "the region parameter is empty")
-	clitest.Run(t, `{"Op":"put","KV":{"Key":"caf`+"\xe9"+`"}}`, "journal", "write", dir).WantError(t, "change 1", "UTF-8")
+	clitest.Run(t, "", "backup", "journal", "--name=v", "--to", dir, "--recipient=").WantError(t, "--recipient is empty")
+	clitest.Run(t, "", "backup", "journal", "write", dir, "--recipient=").WantError(t, "--recipient is empty")
+	clitest.Run(t, "", "backup", "journal", "verify", "s3://bucket/a?region=&endpoint="+node.URL).WantError(t, "the region parameter is empty")
+	clitest.Run(t, `{"Op":"put","KV":{"Key":"caf`+"\xe9"+`"}}`, "backup", "journal", "write", dir).WantError(t, "change 1", "UTF-8")
 	// A journal's token needs the right to read changes, but not the right to list journals.
-	clitest.Run(t, "", "journal", "--name=v", "--to", dir).WantError(t, "/v1/journal/changes")
+	clitest.Run(t, "", "backup", "journal", "--name=v", "--to", dir).WantError(t, "/v1/journal/changes")
 }

@@ -20,7 +20,6 @@ func newJournalVerify() *cobra.Command {
 	var (
 		files  JournalFlags
 		asJSON bool
-		strict bool
 	)
 	cmd := &cobra.Command{
 		Use:   "verify LOCATION",
@@ -29,7 +28,7 @@ func newJournalVerify() *cobra.Command {
 can restore. No cluster is needed.
 
 Without manifest.json, the command cannot tell whether the newest files are
-missing. It then warns, or fails with --strict.
+missing, and fails.
 
 Exit status: 0 if it is intact, 1 if it is corrupt or missing, 2 if it could not
 be read.`,
@@ -50,7 +49,7 @@ be read.`,
 			if len(v.Faults) > 0 {
 				return problem.New("run holdfast backup journal --repair --to LOCATION to list the files to quarantine", "%w", command.ErrJournal)
 			}
-			if (strict || cliutil.Strict()) && v.EndUnknown {
+			if v.EndUnknown {
 				return problem.New(lost.EndUnknownRemedy, "%w", command.ErrJournal.With(lost.EndUnknown))
 			}
 			lost.WarnIfEndUnknown(cmd.ErrOrStderr(), r)
@@ -59,7 +58,8 @@ be read.`,
 	}
 	files.AddIdentity(cmd)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	cmd.Flags().BoolVar(&strict, "strict", false, "fail if the location has no manifest.json")
+	cmd.Flags().Bool("strict", true, "no effect")
+	cmd.Flags().Lookup("strict").Hidden = true
 	return cmd
 }
 

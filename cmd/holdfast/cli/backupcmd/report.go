@@ -33,12 +33,12 @@ func backupProblem(b *command.Backup) error {
 		return problem.New(retries, "the backup has a problem: %s", j.Problem)
 	case b.Check != nil && b.Check.Problem != "":
 		return problem.New("fix the cause, then run holdfast backup set to check again", "the backup failed its check: %s", b.Check.Problem)
-	case j == nil || j.State == "silent":
+	case j == nil || j.State == command.JournalSilent:
 		return problem.New(retries+"; see the nodes' logs", "no node is reporting progress on the backup")
 	case j.Lag < 0:
 		return problem.New(retries+"; a large first snapshot takes time, so run holdfast backup status later",
 			"the current state has not been written to %s yet", b.Settings.To)
-	case j.State != "level":
+	case j.State != command.JournalCaughtUp:
 		return problem.New(retries, "the backup is behind by %s (%s)", units.Plural(uint64(j.Lag), "revision"), display.Seconds(j.LagSeconds))
 	case len(b.Unshared) > 0:
 		return problem.New(command.SharedAccessRemedy, "%s", backupcoverage.DescribeUnshared(b.Unshared))
@@ -56,12 +56,12 @@ func explainBackupChange(cmd *cobra.Command, before, after *command.Backup) {
 	switch was, is := before.Settings, after.Settings; {
 	case was == nil || is == nil:
 	case before.Check != nil && after.Check != nil && before.Check.Time.Equal(after.Check.Time):
-		fmt.Fprintln(cmd.ErrOrStderr(), "note: the settings are unchanged, so no new check has run; to check the files now, run holdfast backup journal verify LOCATION")
+		cmd.PrintErrln("note: the settings are unchanged, so no new check has run; to check the files now, run holdfast backup journal verify LOCATION")
 	case len(is.Recipients) == 0 || (len(was.Recipients) > 0 && !keepsUnencrypted(before)) || keepsUnencrypted(after):
 	case was.To != is.To:
-		cliutil.Warner(cmd)(fmt.Sprintf("the unencrypted files in %s no longer expire; delete them once you do not need their points in time", was.To))
+		cliutil.Warnf(cmd, "the unencrypted files in %s no longer expire; delete them once you do not need their points in time", was.To)
 	case after.Check == nil:
-		cliutil.Warner(cmd)(fmt.Sprintf("the backup keeps its unencrypted files for the retention period of %s; %s", is.Keep, command.UnencryptedRemedy))
+		cliutil.Warnf(cmd, "the backup keeps its unencrypted files for the retention period of %s; %s", is.Keep, command.UnencryptedRemedy)
 	}
 }
 

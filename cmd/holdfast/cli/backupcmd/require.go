@@ -35,7 +35,7 @@ status" lists the prefixes.`,
 	wait := fs.Duration("wait", command.DefaultJournalWait, "maximum time that a write waits for the journals, up to 10s")
 	remove := fs.Bool("remove", false, "let writes under the prefix respond without waiting")
 	all := fs.Bool("all", false, "allow an empty prefix, which covers all keys")
-	review.AddFlags(cmd, nil)
+	review.AddFlags(cmd)
 
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		ctx, prefix := cmd.Context(), args[0]
@@ -78,7 +78,7 @@ status" lists the prefixes.`,
 		}
 
 		if keys, _, err := c.Count(ctx, prefix); err == nil && keys == 0 {
-			fmt.Fprintf(cmd.ErrOrStderr(), "note: %q has no keys yet\n", prefix)
+			cmd.PrintErrf("note: %q has no keys yet\n", prefix)
 		}
 		return conn.Line(cmd, r, "writes under %q wait up to %s for %s", prefix, r.Wait, r.Journaled)
 	})
@@ -92,7 +92,7 @@ func checkWriterVersions(cmd *cobra.Command, c *client.Client, r command.Journal
 		if j.Outdated && slices.Contains(names, j.Name) {
 			hazard := fmt.Sprintf("the writer of journal %s runs an older release, and fails at its next base snapshot, as do the writes that require it",
 				j.Name)
-			return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("upgrade the writer first", "%s", hazard))
+			return problem.New("upgrade the writer first", "%s", hazard)
 		}
 	}
 	return nil
@@ -116,7 +116,7 @@ func requiredProblem(ctx context.Context, c *client.Client, required []command.J
 	if err != nil {
 		return err
 	}
-	journals = slices.DeleteFunc(journals, func(j command.Journal) bool { return j.State != "level" })
+	journals = slices.DeleteFunc(journals, func(j command.Journal) bool { return j.State != command.JournalCaughtUp })
 	if unmet := command.UnmetRequirements(required, journals); len(unmet) > 0 {
 		return problem.New("see holdfast backup journals",
 			"writes under %q may fail, because too few of the required journals (%s) are in sync", unmet[0].Prefix, unmet[0].Journaled)

@@ -19,7 +19,7 @@ import (
 )
 
 // SaveDisk copies the node's data directory, and returns a function that rolls the node back to that copy.
-func SaveDisk(s KeyStager, l *Node) (rollBack func()) {
+func SaveDisk(s KeyStager, l *Node) (revertDisk func()) {
 	saved := s.TempDir()
 	replace := func(to, from string) {
 		s.Must(l.Stop(), os.RemoveAll(to), os.CopyFS(to, os.DirFS(from)))
@@ -36,7 +36,7 @@ func FollowWithJournal(t *testing.T, name, dir string) (stop func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	t.Cleanup(running.Wait)
 	running.Go(func() {
-		Execute(ctx, []string{"journal", "--name", name, "--to", dir}, strings.NewReader(""), io.Discard, io.Discard, nil)
+		Execute(ctx, []string{"backup", "journal", "--name", name, "--to", dir}, strings.NewReader(""), io.Discard, io.Discard, nil)
 	})
 	flush := func(value string) {
 		Eventually(t, "the journal confirms a write", func() bool { return Run(t, "", "kv", "put", "k", name+value, "--journaled", name).Status == 0 })

@@ -59,9 +59,9 @@ func fakeAgent(ctx context.Context, cfg agentcmd.Config) error {
 		return err
 	}
 	status := func() command.ReplicaStatus {
-		s := command.ReplicaStatus{Running: true, Mode: string(cfg.Role), Status: "level"}
+		s := command.ReplicaStatus{Running: true, Mode: string(cfg.Role), Status: command.ReplicaCaughtUp}
 		if cut.Load() {
-			s.Status = "cut-off"
+			s.Status = command.ReplicaCutOff
 		}
 		leader := "n1"
 		if b, err := os.ReadFile(filepath.Join(beside, "leader")); err == nil {
@@ -106,7 +106,7 @@ type Program func(ctx context.Context, args []string, in io.Reader, out, errs io
 var Execute Program
 
 // Main runs the tests of a package against program, or acts as one of their subprocesses.
-func Main(m *testing.M, program Program) {
+func Main(m interface{ Run() int }, program Program) {
 	Execute = program
 	if os.Args[0] == proctree.WatchdogName {
 		os.Exit(proctree.RunWatchdog())

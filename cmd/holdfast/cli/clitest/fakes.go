@@ -121,6 +121,10 @@ func (n *FakeNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	default:
 		w.Header().Set("X-Consul-Index", fmt.Sprint(max(n.Index, 1)))
 		es := n.under(key)
+		if q.Has("count") {
+			answer(map[string]int{"Keys": len(es)})
+			return
+		}
 		if !q.Has("recurse") && !q.Has("keys") {
 			es = slices.DeleteFunc(es, func(e display.Entry) bool { return e.Key != key })
 		}
@@ -209,6 +213,8 @@ func (n *StubNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		body = "{}"
 	case area == "bulk" && !read:
 		body = `{"Done":1,"Index":9,"Errors":[]}`
+	case area == "kv" && r.URL.Query().Has("count"):
+		body = `{"Keys":1}`
 	case area == "kv" && r.URL.Query().Has("keys"):
 		body = `["a"]`
 	case area == "history":
@@ -230,7 +236,7 @@ func (n *StubNode) Take() []string {
 
 // EdgeAt returns the report of an edge that is in sync.
 func EdgeAt(site, name, upstream string) command.Edge {
-	return command.Edge{Site: site, Name: name, Version: "1", EdgeReport: command.EdgeReport{State: command.EdgeLevel, Upstream: upstream, Applied: 9, Staleness: 2, LastContact: 1}}
+	return command.Edge{Site: site, Name: name, Version: "1", State: command.EdgeLevel, Upstream: upstream, Applied: 9, Staleness: 2, LastContact: 1}
 }
 
 // ServeFixed starts a server that sends the same response to every request. It stores the URI of
@@ -239,7 +245,7 @@ func ServeFixed(t *testing.T, status int, headers map[string]string, body string
 	t.Helper()
 	asked = new(string)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path != "/v1/transfer" {
+		if r.URL.Path != "/v1/transfer" && r.URL.RawQuery != "count=&stale=" {
 			*asked = r.URL.RequestURI()
 		}
 		for name, value := range headers {

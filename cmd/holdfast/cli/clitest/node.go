@@ -13,7 +13,6 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/agentcmd"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
@@ -24,8 +23,7 @@ type Node struct {
 	Stop   func() error
 }
 
-// notStrict keeps a node from inheriting the strict mode that a test has set for its commands. A strict
-// node listens for an earlier cluster for several seconds before it forms one.
+// notStrict saves the several seconds for which a node listens for an earlier cluster before it forms one.
 const notStrict = "--strict=false"
 
 // NewNode configures the only voter of a new cluster, without starting it.
@@ -119,8 +117,8 @@ func StartWithACL(t *testing.T, flags ...string) *Node {
 	return l
 }
 
-// StartStrictWithACLs is like StartStrictWithKeys for a node that enforces ACLs.
-func StartStrictWithACLs(t *testing.T, keys ...string) {
+// StartInDirWithACLs is like StartInDirWithKeys for a node that enforces ACLs.
+func StartInDirWithACLs(t *testing.T, keys ...string) {
 	t.Helper()
 	NeedExtendedAttributes(t)
 	StartBootstrapped(t)
@@ -129,16 +127,14 @@ func StartStrictWithACLs(t *testing.T, keys ...string) {
 		Succeed(t, "kv", "put", key, key)
 	}
 	t.Chdir(t.TempDir())
-	t.Setenv(cliutil.StrictVariable, "1")
 }
 
-// StartStrictWithKeys starts a node with the space-separated keys, turns on strict mode and changes to an empty directory.
-func StartStrictWithKeys(t *testing.T, keys string) {
+// StartInDirWithKeys starts a node with the space-separated keys, and changes to an empty directory.
+func StartInDirWithKeys(t *testing.T, keys string) {
 	t.Helper()
 	NeedExtendedAttributes(t)
 	StartNodeWithKeys(t, NewNode(t), strings.Fields(keys)...)
 	t.Chdir(t.TempDir())
-	t.Setenv(cliutil.StrictVariable, "1")
 }
 
 // AcquireKeyAt locks a key for a session at the node with the given address.
@@ -158,14 +154,14 @@ func AcquireKeyAt(t *testing.T, address, session, key, value string) {
 func StartMirrorPair(t *testing.T, keys string) string {
 	other := NewNode(t)
 	StartNodeWithKeys(t, other)
-	StartStrictWithKeys(t, keys)
+	StartInDirWithKeys(t, keys)
 	return other.Config.HTTP
 }
 
 // StartLocalMirror starts a node on which the job m mirrors app/ to copy/, and returns its client.
 func StartLocalMirror(t *testing.T) *client.Client {
 	StartNodeWithKeys(t, NewNode(t), "app/a")
-	SucceedLines(t, "mirror app/ --to here/copy/ --id m")
+	SucceedLines(t, "copy mirror app/ --to here/copy/ --id m")
 	c, err := client.New(client.Config{Addresses: []string{os.Getenv("HOLDFAST_HTTP_ADDR")}})
 	if err != nil {
 		t.Fatal(err)

@@ -72,17 +72,6 @@ func WantLine(t *testing.T, line string, status int, text string) Result {
 	return r
 }
 
-// WantGuarded checks that a command line fails in strict mode, and otherwise succeeds with a warning.
-// It leaves strict mode on.
-func WantGuarded(t *testing.T, line, cause string) {
-	t.Helper()
-	t.Setenv(cliutil.StrictVariable, "1")
-	WantOnStderr(t, 1, cause, strings.Fields(line)...)
-	t.Setenv(cliutil.StrictVariable, "")
-	WantOnStderr(t, 0, cause, strings.Fields(line)...)
-	t.Setenv(cliutil.StrictVariable, "1")
-}
-
 // WantNoWarning checks that each command line succeeds without a warning.
 func WantNoWarning(t *testing.T, lines ...string) {
 	t.Helper()

@@ -60,6 +60,7 @@ var adviceByCode = map[string]string{
 	"mirrored":               "write to the cluster that owns the keys; holdfast copy mirrors shows the source",
 	"name_in_use":            "choose a different name with --node",
 	"no_datacenter":          "use the datacenter name that the nodes were started with",
+	"await_timeout":          "check holdfast nodes or holdfast backup journals, or allow a longer --wait",
 	"lock_unconfirmed":       "do not repeat the writes; acquire the lock again before you rely on it",
 	"no_leader":              "check that a majority of the voters is running and reachable from this node; holdfast doctor can find the cause",
 	"no_moment":              "choose a time or revision within the coverage that holdfast backup status shows",

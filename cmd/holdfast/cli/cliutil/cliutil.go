@@ -26,7 +26,7 @@ type VersionReport struct {
 
 // NewVersionReport returns the version of this build.
 func NewVersionReport() VersionReport {
-	v := VersionReport{Version: Version, Commit: Commit, Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH, Level: command.Level}
+	v := VersionReport{Version: Version, Commit: Commit, Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH, Level: command.Protocol}
 	if info, ok := debug.ReadBuildInfo(); ok && Commit == "" {
 		for _, s := range info.Settings {
 			if s.Key == "vcs.revision" {

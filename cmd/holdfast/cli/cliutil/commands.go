@@ -1,7 +1,6 @@
 package cliutil
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
@@ -34,25 +33,10 @@ const onlyGroupsKey = "holdfast_only_groups"
 // OnlyGroups reports whether cmd does nothing but list its subcommands.
 func OnlyGroups(cmd *cobra.Command) bool { return cmd.Annotations[onlyGroupsKey] != "" }
 
-// successorKey is the annotation in which Supersede records a command's current name.
-const successorKey = "holdfast_successor"
-
-// Supersede hides the top-level command cmd, and records the name that has replaced it, such as "copy send".
-func Supersede(cmd *cobra.Command, current string) *cobra.Command {
-	if cmd.Annotations == nil {
-		cmd.Annotations = map[string]string{}
-	}
-	cmd.Hidden, cmd.Annotations[successorKey] = true, current
-	return cmd
-}
-
-// CurrentName returns the documented name of cmd, such as "copy jobs end", even if the user has typed
-// an earlier one. Rules for particular commands use it, so that they apply to every spelling.
-func CurrentName(cmd *cobra.Command) string {
-	if !cmd.HasParent() {
-		return ""
-	}
-	return cmp.Or(cmd.Annotations[successorKey], strings.TrimSpace(CurrentName(cmd.Parent())+" "+cmd.Name()))
+// CommandName returns the name of cmd without that of the binary, such as "copy jobs end".
+func CommandName(cmd *cobra.Command) string {
+	_, name, _ := strings.Cut(cmd.CommandPath(), " ")
+	return name
 }
 
 // synonyms maps command names from other tools to the equivalent names in Holdfast.
@@ -60,7 +44,7 @@ var synonyms = map[string][]string{
 	"set": {"put"}, "write": {"put"}, "add": {"put"}, "create": {"put"},
 	"read": {"get"}, "cat": {"get"}, "show": {"get"},
 	"rm": {"delete", "destroy"}, "remove": {"delete", "destroy"}, "del": {"delete", "destroy"}, "unset": {"delete"}, "revoke": {"delete"},
-	"ls": {"list"}, "keys": {"list"}, "members": {"nodes"}, "info": {"status"},
+	"ls": {"list"}, "keys": {"list"}, "members": {"nodes"}, "edges": {"nodes"}, "replicas": {"nodes"}, "info": {"status"},
 	"backup": {"save"}, "dump": {"export"}, "server": {"agent"}, "start": {"agent"},
 }
 
@@ -99,21 +83,19 @@ func WrongSubcommand(cmd *cobra.Command, got string) error {
 	return problem.New(remedy, "%s has no command %q", cmd.CommandPath(), got)
 }
 
-// similarSubcommand returns the current name of the subcommand that got is a misspelling of, or "".
+// similarSubcommand returns the name of the subcommand that got is a misspelling of, or "".
 func similarSubcommand(cmd *cobra.Command, got string) string {
-	var names, others []string
-	current := map[string]string{}
+	var names, aliases []string
+	nameOf := map[string]string{}
 	for _, c := range cmd.Commands() {
-		if successor := c.Annotations[successorKey]; successor != "" {
-			others, current[c.Name()] = append(others, c.Name()), successor
-		} else if c.IsAvailableCommand() {
-			names, current[c.Name()] = append(names, c.Name()), c.Name()
+		if c.IsAvailableCommand() {
+			names, nameOf[c.Name()] = append(names, c.Name()), c.Name()
 			for _, alias := range c.Aliases {
-				others, current[alias] = append(others, alias), c.Name()
+				aliases, nameOf[alias] = append(aliases, alias), c.Name()
 			}
 		}
 	}
-	return current[closest(got, slices.Concat(names, others))]
+	return nameOf[closest(got, slices.Concat(names, aliases))]
 }
 
 // WithClient adds the connection flags to cmd, and makes it call run with an open client. It

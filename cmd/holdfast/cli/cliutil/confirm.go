@@ -1,10 +1,8 @@
 package cliutil
 
 import (
-	"fmt"
 	"io"
 	"os"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -16,27 +14,9 @@ import (
 // YesHelp is the help text of --yes on commands that use MustConfirm.
 const YesHelp = "skip the confirmation prompt"
 
-// StrictVariable names the environment variable that turns on strict mode.
-const StrictVariable = EnvPrefix + "_STRICT"
-
-// Strict reports whether strict mode is on. In that mode, a script fails wherever a person at a terminal
-// would be asked. Any value that does not mean false turns it on, so that a misspelling errs on the safe side.
-func Strict() bool {
-	return !slices.Contains([]string{"", "0", "f", "false", "no", "off"}, strings.ToLower(strings.TrimSpace(os.Getenv(StrictVariable))))
-}
-
-// MustConfirm reports whether a destructive command needs a confirmation. It is for commands that
-// scripts may run without --yes, unless strict mode is on.
-func MustConfirm(cmd *cobra.Command, yes bool) bool { return !yes && (Interactive(cmd) || Strict()) }
-
-// WarnOrRefuse prints a likely mistake as a warning, or returns it in strict mode. It never asks.
-func WarnOrRefuse(w io.Writer, mistake error) error {
-	if Strict() {
-		return mistake
-	}
-	fmt.Fprintln(w, "warning:", Printable(mistake.Error()))
-	return nil
-}
+// MustConfirm reports whether a destructive command asks for a confirmation. Only a person at a terminal is asked:
+// in a script, the command does what it says.
+func MustConfirm(cmd *cobra.Command, yes bool) bool { return !yes && Interactive(cmd) }
 
 // Interactive reports whether standard input is a terminal, so that a person can confirm.
 func Interactive(cmd *cobra.Command) bool {
@@ -57,13 +37,22 @@ func Confirm(cmd *cobra.Command, yes bool, to string) error {
 		return nil
 	}
 	if Interactive(cmd) {
-		fmt.Fprintf(cmd.ErrOrStderr(), "%s? [y/N] ", to)
+		cmd.PrintErrf("%s? [y/N] ", to)
 		line, _ := ReadAnswer(cmd)
 		if line = strings.ToLower(strings.TrimSpace(line)); line == "y" || line == "yes" {
 			return nil
 		}
 	}
 	return problem.New("use --yes to "+to, "nothing was changed")
+}
+
+// Doubt returns the error about a likely mistake. In a dry run, it only warns.
+func Doubt(cmd *cobra.Command, mistake error) error {
+	if AllSet(cmd, "dry-run") {
+		Warner(cmd)(mistake.Error())
+		return nil
+	}
+	return mistake
 }
 
 // ReadAnswer reads one line from the terminal. It reads no further, because the next line answers the next prompt.

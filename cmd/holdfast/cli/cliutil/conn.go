@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -44,17 +45,16 @@ type Conn struct {
 	AuthMethod, BearerTokenFile string
 	FallbackTokenFile           string // see client.Login
 
-	flags        *pflag.FlagSet   // nil unless Add was called
-	stderr       func() io.Writer // nil unless Add was called
+	flags        *pflag.FlagSet // nil unless Add was called
 	checkedLogin bool
 	warnOfSite   func(site string) // nil unless Add was called
 }
 
 // Add adds the connection flags and --json to cmd.
 func (f *Conn) Add(cmd *cobra.Command) {
-	f.flags, f.stderr = cmd.Flags(), cmd.ErrOrStderr
+	f.flags = cmd.Flags()
 	f.warnOfSite = func(site string) {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: this command cannot start while its first address is down, because no other address can confirm its site; "+
+		cmd.PrintErrf("warning: this command cannot start while its first address is down, because no other address can confirm its site; "+
 			"set HOLDFAST_ROOT_SITE=%s, or list the IP addresses that the site's nodes advertise in one subnet\n", Plain(site))
 	}
 	InSection(cmd.Flags(), ConnectionFlags, func(fs *pflag.FlagSet) {
@@ -105,23 +105,29 @@ func (f *Conn) Open() (*client.Client, error) {
 		}
 		login = &client.Login{AuthMethod: f.AuthMethod, BearerTokenFile: f.BearerTokenFile, FallbackTokenFile: f.FallbackTokenFile}
 	}
-	keeper := &tokenKeeper{cfg: client.Config{Addresses: addresses, Token: token, TLS: conf}}
+	var tokenFile string
+	if token != "" && f.Token == "" {
+		tokenFile = os.Getenv("CONSUL_HTTP_TOKEN_FILE")
+	}
+	keeper := &tokenKeeper{cfg: client.Config{Addresses: addresses, Token: token, TLS: conf}, tokenFile: tokenFile}
 	c, err := client.New(client.Config{
 		Addresses: addresses, Token: token, Login: login, RootSite: f.RootSite, Reason: f.Reason, TLS: conf, DialTimeout: f.DialTimeout,
 		OnRootSiteNeeded: f.warnOfSite, OnHealth: f.OnHealth, OnRightsLost: f.OnRightsLost, OnRightsGained: f.OnRightsGained,
-		AllowServer: keeper.allow,
+		TokenFile: tokenFile, AllowServer: keeper.allow,
 	})
 	if err != nil {
 		return nil, problem.New("check --http-addr and HOLDFAST_HTTP_ADDR", "%w", err)
 	}
+	keeper.c = c
 	if token != "" && f.ignoresLogin(c) {
-		return c, WarnOrRefuse(f.stderr(), problem.New("unset one of them, or choose with --token or --auth-method",
-			"HOLDFAST_AUTH_METHOD is ignored, because the environment also has a token, which may have other rights and another root prefix"))
+		c.Close()
+		return nil, problem.New("unset one of them, or choose with --token or --auth-method",
+			"the environment has both HOLDFAST_AUTH_METHOD and a token, which may have other rights and another root prefix")
 	}
 	return c, nil
 }
 
-// ignoresLogin reports, once, whether c's token is from the environment and overrides a login that is configured there. The
+// ignoresLogin reports whether c's token is from the environment and overrides a login that is configured there. The
 // token of such a login, as holdfast exec can pass it on, is no conflict, and neither is any token for holdfast login.
 func (f *Conn) ignoresLogin(c *client.Client) bool {
 	if f.AuthMethod == "" || f.flags == nil || f.checkedLogin {
@@ -131,11 +137,11 @@ func (f *Conn) ignoresLogin(c *client.Client) bool {
 	if onCommandLine(f.flags, "token") || isLoginCommand {
 		return false
 	}
-	f.checkedLogin = true
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
 	own, _, err := c.Token(ctx, "self", client.Stale())
-	return err == nil && own.AuthMethod != f.AuthMethod // the command itself reports an error
+	f.checkedLogin = err != nil || own.AuthMethod == f.AuthMethod // the command itself reports an error
+	return !f.checkedLogin
 }
 
 // Secret returns the token to send. It comes from --token, or else from Consul's environment
@@ -304,16 +310,11 @@ func CompleteEndpoint(ctx context.Context, f Conn, e *command.Endpoint, n *remot
 // AdviceTimeout limits a request that only improves a message.
 const AdviceTimeout = 2 * time.Second
 
-// IfUnchanged writes a setting only if it still has the index at which it was read. While a member is
-// too old for that condition, it writes the setting unconditionally.
+// IfUnchanged writes a setting only if it still has the index at which it was read.
 func IfUnchanged(ctx context.Context, index uint64, write func(context.Context) error) error {
 	err := write(client.WithModifyIndex(ctx, index))
-	switch e, ok := errors.AsType[*client.Error](err); {
-	case !ok:
-	case e.Code == "changed":
+	if e, ok := errors.AsType[*client.Error](err); ok && e.Code == "changed" {
 		return problem.New("review it, and run the command again", "the setting has changed since this command read it: %w", err)
-	case e.Code == "command_level", e.Reason == command.ReasonUnsupportedCAS:
-		return write(ctx)
 	}
 	return err
 }

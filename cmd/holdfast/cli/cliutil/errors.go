@@ -14,9 +14,10 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/agnivade/levenshtein"
+
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -205,7 +206,7 @@ func DidYouMean(got string, known []string, before, fallback string) string {
 func closest(got string, known []string) string {
 	best, distance := "", max(2, len(got)/3)+1
 	for _, k := range known {
-		d := bytesutil.EditDistance(strings.ToLower(got), k)
+		d := levenshtein.ComputeDistance(strings.ReplaceAll(strings.ToLower(got), "_", "-"), strings.ReplaceAll(k, "_", "-"))
 		if strings.HasPrefix(k, got) && len(got) > 1 {
 			d = min(d, 1)
 		}
@@ -242,16 +243,13 @@ func Reword(text string, err error) error { return &rewordedError{text, err} }
 // ExitUncheckable is the exit status when a check could not be performed.
 const ExitUncheckable = 2
 
-// IsUnknownRoute reports whether a request that names no object has failed because the node is too old for it.
-func IsUnknownRoute(err error) bool {
-	e, ok := errors.AsType[*client.Error](err)
-	return ok && e.Status == http.StatusNotFound
-}
-
 // IsUnavailable reports whether err means that no node is available to serve the request.
 func IsUnavailable(err error) bool {
 	return ExitStatus(err) == ExitUnavailable
 }
+
+// ExitDrift is the exit status when --dry-run --exit-code finds that the keys differ from their files.
+const ExitDrift = 5
 
 // ExitLockLost is the exit status when the lock was lost while the child command ran. ExitLockHeld is the
 // exit status when --try was given and another session holds the lock.
@@ -260,8 +258,8 @@ const (
 	ExitLockHeld = 4
 )
 
-// IsUnreadable reports whether a read can never succeed: the key does not exist or is invalid, the token or the edge may
-// only write it, or the node is too old for the request. Such a write must stay possible without a confirmation.
+// IsUnreadable reports whether a read can never succeed: the key does not exist or is invalid, or the token or the edge may
+// only write it. Such a write must stay possible without a confirmation.
 func IsUnreadable(err error) bool {
 	if e, ok := errors.AsType[*client.Error](err); ok && e.Status/100 == 4 {
 		return e.Status != http.StatusRequestTimeout && e.Status != http.StatusTooManyRequests

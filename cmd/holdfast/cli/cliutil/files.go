@@ -35,59 +35,34 @@ var descriptorPath = regexp.MustCompile(`^/(dev/std(out|err)|(dev|proc/self)/fd/
 // ReplaceFile, "-" means standard output, and a device or pipe is written to in place. The returned
 // writer is for status messages: it is standard error if the data went to standard output.
 //
-// A new file is private to its owner, because the output may hold the secrets of the whole store.
+// The output may hold the secrets of the whole store, so the file becomes private if it is new or open to all users.
 func WriteOutput(cmd *cobra.Command, path string, write func(io.Writer) error) (messages io.Writer, err error) {
-	if err := CheckOutsideDataDir(cmd, path); err != nil {
+	if err := CheckOutsideDataDir(path); err != nil {
 		return cmd.OutOrStdout(), err
 	}
-	const remedy = "restrict it with chmod o-r"
-	if err := checkPrivate(path, remedy); err != nil && Strict() {
-		return cmd.OutOrStdout(), err
-	}
-	messages, err = writeOutput(cmd, path, atomicfile.Options{Privacy: atomicfile.Private}, !Strict(), write)
-	if err == nil {
-		WarnIfPublic(cmd, path, remedy)
-	}
-	return messages, err
+	return writeOutput(cmd, path, atomicfile.Options{Privacy: atomicfile.Secret}, write)
 }
 
-// CheckOutsideDataDir objects to saving a copy of data in a node's data directory.
-func CheckOutsideDataDir(cmd *cobra.Command, path string) error {
+// CheckOutsideDataDir refuses to save a copy of data in a node's data directory.
+func CheckOutsideDataDir(path string) error {
 	if err := datadir.CheckOutside(path); err != nil && path != "-" {
-		return WarnOrRefuse(cmd.ErrOrStderr(), problem.New("choose a place on another disk or host", "%w", err))
+		return problem.New("choose a place on another disk or host", "%w", err)
 	}
 	return nil
 }
 
-// WriteSharedOutput is like WriteOutput, for a file that is meant for other programs. The file gets the
-// given mode, unless that is zero. A new file is then private in strict mode. Otherwise the umask sets its
-// mode, because existing scripts rely on that for a reader that runs as another user.
+// WriteSharedOutput is like WriteOutput, for a file that is meant for other programs. The file gets the given
+// mode. If that is zero, a new file is private, and an existing or redirected one keeps its permissions.
 func WriteSharedOutput(cmd *cobra.Command, path string, mode fs.FileMode, write func(io.Writer) error) error {
-	o := atomicfile.Options{Privacy: atomicfile.Shared, Mode: mode}
-	if Strict() || mode != 0 {
-		o.Privacy = atomicfile.Private
-	}
-	_, missing := os.Stat(path)
-	_, err := writeOutput(cmd, path, o, true, write)
-	if err == nil && missing != nil && mode == 0 {
-		WarnIfPublic(cmd, path, "set --mode to 0600 if it holds secrets, or to 0644 if it does not")
-	}
+	_, err := writeOutput(cmd, path, atomicfile.Options{Privacy: atomicfile.Private, Mode: mode}, write)
 	return err
 }
 
 // WarnIfPublic warns if the mode of the output file at path lets all users read it.
-func WarnIfPublic(cmd *cobra.Command, path, remedy string) {
-	if err := checkPrivate(path, remedy); err != nil {
-		Warner(cmd)(err.Error())
-	}
-}
-
-// checkPrivate returns an error if all users can read the output file at path.
-func checkPrivate(path, remedy string) error {
+func WarnIfPublic(cmd *cobra.Command, path string) {
 	if info, ok := statOutput(path); ok && info.Mode()&0o004 != 0 {
-		return problem.New(remedy, "%s has mode %04o, which lets all users read it", path, info.Mode().Perm())
+		Warnf(cmd, "%s has mode %04o, which lets all users read it; set --mode to 0600 if it holds secrets", path, info.Mode().Perm())
 	}
-	return nil
 }
 
 // statOutput describes the file that an output to path would replace, if there is one.
@@ -96,12 +71,12 @@ func statOutput(path string) (info fs.FileInfo, ok bool) {
 	return info, err == nil && info.Mode().IsRegular() && path != "-" && !descriptorPath.MatchString(path)
 }
 
-func writeOutput(cmd *cobra.Command, path string, o atomicfile.Options, keepPublic bool, write func(io.Writer) error) (messages io.Writer, err error) {
-	o.Warn, o.Confirm = Warner(cmd), OwnerGuard(cmd)
+func writeOutput(cmd *cobra.Command, path string, o atomicfile.Options, write func(io.Writer) error) (messages io.Writer, err error) {
+	o.Warn, o.Confirm = Warner(cmd), OwnerGuard
 	stdout := cmd.OutOrStdout()
 	toStdout := func() (io.Writer, error) {
-		if o.Privacy != atomicfile.Shared {
-			protectOutput(cmd, keepPublic)
+		if o.Privacy == atomicfile.Secret {
+			ProtectOutput(cmd)
 		}
 		return cmd.ErrOrStderr(), Buffered(DataOutput(cmd), write)
 	}
@@ -149,25 +124,18 @@ func Warner(cmd *cobra.Command) func(message string) {
 	return func(message string) { fmt.Fprintln(cmd.ErrOrStderr(), "warning:", Printable(message)) }
 }
 
+// Warnf prints a formatted warning.
+func Warnf(cmd *cobra.Command, format string, args ...any) { Warner(cmd)(fmt.Sprintf(format, args...)) }
+
 const ownershipRemedy = "run the command as root, or as the file's owner and a member of its group"
 
-// OwnerGuard returns the atomicfile.Options.Confirm of a command.
-func OwnerGuard(cmd *cobra.Command) func(hazard string) error {
-	return func(hazard string) error {
-		return WarnOrRefuse(cmd.ErrOrStderr(), problem.New(ownershipRemedy, "%s", hazard))
-	}
-}
+// OwnerGuard is the atomicfile.Options.Confirm of all commands. It refuses to take a file from its owner.
+func OwnerGuard(hazard string) error { return problem.New(ownershipRemedy, "%s", hazard) }
 
 // ReplaceFile replaces the file at path as atomicfile.Replace does, and syncs its directory. If path is a
 // symbolic link, its target is replaced. It refuses to overwrite one of protectedFiles with another kind of data.
 func ReplaceFile(path string, o atomicfile.Options, write func(io.Writer) error) error {
-	return replaceFile(path, o, write, func(hazard string) error {
-		if o.Warn == nil || Strict() || term.IsTerminal(int(os.Stdin.Fd())) {
-			return problem.New(overwriteRemedy, "%s", hazard)
-		}
-		o.Warn(hazard)
-		return nil
-	})
+	return replaceFile(path, o, write, func(hazard string) error { return problem.New(overwriteRemedy, "%s", hazard) })
 }
 
 // replaceFile implements ReplaceFile, and passes confirm to checkOverwrite.
@@ -292,7 +260,7 @@ func OpenSource(cmd *cobra.Command, path string) (*Source, error) {
 			s.Reader, s.file, s.Size = f, f, fi.Size()
 			return s, nil
 		case err == nil && term.IsTerminal(int(f.Fd())):
-			_, _ = fmt.Fprintln(cmd.ErrOrStderr(), "reading from the terminal; press Ctrl-D on an empty line to finish")
+			cmd.PrintErrln("reading from the terminal; press Ctrl-D on an empty line to finish")
 		case err != nil:
 			err = problem.File(path, err)
 		}

@@ -254,12 +254,10 @@ func GivenFlags(cmd *cobra.Command, names ...string) (given []string) {
 	return given
 }
 
-// IgnoreFlags lets cmd accept released boolean flags that no longer have an effect.
-func IgnoreFlags(cmd *cobra.Command, names ...string) {
-	for _, name := range names {
-		cmd.Flags().Bool(name, false, "has no effect")
-		cmd.Flags().Lookup(name).Hidden = true
-	}
+// AcceptYes adds a hidden --yes to a command that asks only about effects, because scripts pass that flag to every change.
+func AcceptYes(cmd *cobra.Command) {
+	cmd.Flags().Bool("yes", false, "has no effect")
+	cmd.Flags().Lookup("yes").Hidden = true
 }
 
 // HasEmptySegment reports whether name has two slashes in a row. The slashes of a URL do not count.

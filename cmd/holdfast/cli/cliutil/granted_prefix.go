@@ -2,6 +2,7 @@ package cliutil
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -10,16 +11,16 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
-// CheckGrantedPrefix objects to granting a prefix such as "app", which also covers "app-secrets/". For the name of a key, it only warns.
+// CheckGrantedPrefix refuses to grant a prefix such as "app", which also covers "app-secrets/". It accepts the name of a key
+// with which no other key begins.
 func CheckGrantedPrefix(cmd *cobra.Command, c *client.Client, prefix, override string) error {
 	if prefix == "" || strings.HasSuffix(prefix, "/") {
 		return nil
 	}
-	mistake := problem.New(fmt.Sprintf("write %q, or %s", prefix+"/", override),
-		"the prefix %q does not end with a slash, so it also covers keys such as %q", prefix, prefix+"2/key")
-	if _, _, err := c.Get(cmd.Context(), prefix, client.Consistent()); err != nil {
-		return WarnOrRefuse(cmd.ErrOrStderr(), mistake)
+	keys, _, _ := c.Keys(cmd.Context(), prefix, "/", client.Consistent(), client.Limit(3))
+	if slices.Equal(keys, []string{prefix}) || slices.Equal(keys, []string{prefix, prefix + "/"}) {
+		return nil
 	}
-	Warner(cmd)(mistake.Error())
-	return nil
+	return problem.New(fmt.Sprintf("write %q, or %s", prefix+"/", override),
+		"the prefix %q does not end with a slash, so it also covers keys such as %q", prefix, prefix+"2/key")
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/feature/security/pki"
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/httpwire/route"
+	"github.com/holdfast-db/holdfast/internal/tlsfiles"
 	"github.com/holdfast-db/holdfast/internal/util/netdial"
 )
 
@@ -192,11 +193,13 @@ func rejectRemote(conf *tls.Config, site string) *tls.Config {
 
 // tokenKeeper decides for one client whether its token may go to a server.
 type tokenKeeper struct {
-	cfg      client.Config
-	searches singleflight.Group
-	home     *Home     // the result of the last search; used only inside searches
-	searched time.Time // when that ended; likewise
-	allowed  sync.Map  // the names of the remote nodes that have the token already
+	cfg       client.Config
+	c         *client.Client
+	tokenFile string // the file that c follows, or ""
+	searches  singleflight.Group
+	home      *Home     // the result of the last search; used only inside searches
+	searched  time.Time // when that ended; likewise
+	allowed   sync.Map  // the names of the remote nodes that have the token already
 }
 
 // allow implements client.Config.AllowServer. It looks for a voter only when a request is about to go to a learner or an edge.
@@ -221,10 +224,25 @@ func (k *tokenKeeper) allow(ctx context.Context, cert *x509.Certificate) error {
 // remote sites needs only one search.
 func (k *tokenKeeper) search() (any, error) {
 	if !k.home.IsHomeSite() || time.Since(k.searched) > homeTimeout {
-		k.home = findHome(context.Background(), k.cfg) // a request with a short deadline must not end it
+		k.home = k.findHome(context.Background()) // a request with a short deadline must not end it
 		k.searched = time.Now()
 	}
 	return k.home, nil
+}
+
+// findHome returns the Home of the client's current token, or else of the one that the client is about to take from its file.
+func (k *tokenKeeper) findHome(ctx context.Context) *Home {
+	cfg := k.cfg
+	if k.tokenFile == "" {
+		return findHome(ctx, cfg)
+	}
+	cfg.Token, _ = k.c.Secret(ctx) // only a login can fail
+	h := findHome(ctx, cfg)
+	if next := tlsfiles.RereadToken(k.tokenFile); h == nil && next != cfg.Token {
+		cfg.Token = next
+		return findHome(ctx, cfg)
+	}
+	return h
 }
 
 // tokenTLS returns the TLS configuration for a job that sends the token without Open's client. It chooses once: if

@@ -82,7 +82,7 @@ func Buffered(w io.Writer, write func(io.Writer) error) error {
 // PrintWarnings prints the warnings of a node about a record that it has stored.
 func PrintWarnings(cmd *cobra.Command, warnings []string) {
 	for _, w := range warnings {
-		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", Plain(w))
+		cmd.PrintErrln("warning:", Plain(w))
 	}
 }
 

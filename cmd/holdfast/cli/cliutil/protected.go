@@ -142,16 +142,12 @@ func ReplacesContents(path string) bool {
 	return exists && info.Size() > 0
 }
 
-// keepFile refuses to destroy a protected file. For the sake of released scripts, it accepts --force, and only warns outside strict mode.
+// keepFile refuses to destroy a protected file. With --force it allows that, and a dry run only warns.
 func keepFile(cmd *cobra.Command, hazard, remedy string) error {
-	switch mistake := problem.New(remedy, "%s", hazard); {
-	case AllSet(cmd, "force"):
-	case !AllSet(cmd, "dry-run") && (Strict() || Attended(cmd)):
-		return mistake
-	default:
-		Warner(cmd)(mistake.Error())
+	if AllSet(cmd, "force") {
+		return nil
 	}
-	return nil
+	return Doubt(cmd, problem.New(remedy, "%s", hazard))
 }
 
 // CheckReplaceable returns an error if no flag can allow ordinary data to replace the file at path.

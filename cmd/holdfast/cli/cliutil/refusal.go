@@ -1,6 +1,7 @@
 package cliutil
 
 import (
+	"context"
 	"regexp"
 	"strings"
 
@@ -44,4 +45,12 @@ func TypedWords(cmd *cobra.Command) (words []string) {
 		words = append(words, word)
 	}
 	return words
+}
+
+// ReplaceTypedWord keeps an argument that has turned out to be a secret out of TypedWords.
+func ReplaceTypedWord(ctx context.Context, secret, name string) {
+	args, _ := ctx.Value(ArgsKey{}).([]string)
+	for i := range args {
+		args[i] = strings.ReplaceAll(args[i], secret, name)
+	}
 }

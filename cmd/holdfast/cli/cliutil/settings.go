@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"github.com/subosito/gotenv"
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
@@ -55,7 +55,7 @@ func ApplySettings(cmd *cobra.Command) (err error) {
 		}
 	}
 	if fs := cmd.Flags(); onCommandLine(fs, "auth-method") && onCommandLine(fs, "token") {
-		fmt.Fprintln(cmd.ErrOrStderr(), "warning: --token is used, and --auth-method is ignored; give only one of them")
+		return problem.New("give only one of them", "--token cannot be used with --auth-method")
 	}
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		if err != nil || f.Changed || !IsSetting(cmd, f) {

@@ -113,7 +113,7 @@ func (f *ReadFlags) Options(cmd *cobra.Command) ([]client.ReadOption, error) {
 	case f.wait == 0 && waits && cmd.Flags().Changed("wait"):
 		f.wait = time.Millisecond // the node treats 0 as its default of 5 s
 	case f.wait > 0 && !waits:
-		fmt.Fprintln(cmd.ErrOrStderr(), "warning: --wait only applies to --min-index and --rev; use holdfast kv watch to wait for a change")
+		cmd.PrintErrln("warning: --wait only applies to --min-index and --rev; use holdfast kv watch to wait for a change")
 		f.wait = 0
 	}
 
@@ -192,7 +192,7 @@ func WarnIfTokenMissing(cmd *cobra.Command, conn cliutil.Conn, c *client.Client,
 	defer cancel()
 	decisions, _, err := c.Authorize(ctx, "", client.Permission{Resource: "key_prefix", Access: "read", Segment: prefix})
 	if err == nil && len(decisions) == 1 && decisions[0].Resource == "key_prefix" && !decisions[0].Allow {
-		fmt.Fprintln(cmd.ErrOrStderr(), "warning: no token was given, so ACLs may hide keys; set --token or HOLDFAST_TOKEN")
+		cmd.PrintErrln("warning: no token was given, so ACLs may hide keys; set --token or HOLDFAST_TOKEN")
 	}
 }
 
@@ -205,24 +205,20 @@ func readsUnderLock(cmd *cobra.Command) bool {
 	return os.Getenv(FenceVariable) != "" && cmd.Name() != "watch" && len(cliutil.GivenFlags(cmd, "watch", "rev", "at", "consistent")) == 0
 }
 
-// CatchUpUnderLock precedes a follower of prefix. In the command of a lock, it makes one consistent read,
+// CatchUpUnderLock precedes a watcher of prefix. In the command of a lock, it makes one consistent read,
 // after which c returns no older keys.
-func CatchUpUnderLock(ctx context.Context, c *client.Client, prefix string, log io.Writer) error {
+func CatchUpUnderLock(ctx context.Context, c *client.Client, prefix string) error {
 	if os.Getenv(FenceVariable) == "" {
 		return nil
 	}
 	_, _, err := c.Keys(ctx, prefix, "", client.Consistent(), client.Held(), client.Limit(1))
-	if err == nil || cliutil.IsUnreadable(err) || ctx.Err() != nil { // the follower reports these errors
+	if err == nil || cliutil.IsUnreadable(err) || ctx.Err() != nil { // the watcher reports these errors
 		return nil
 	}
-	return cliutil.WarnOrRefuse(log, problem.New("use a node that is in sync", "the keys may lack the writes of the lock's previous holder: %w", err))
+	return problem.New("use a node that is in sync", "the keys may lack the writes of the lock's previous holder: %w", err)
 }
 
 // RevisionAt returns the revision that was current at t, from history or else from the backup.
 func RevisionAt(ctx context.Context, c *client.Client, t time.Time, opts []client.ReadOption) (command.Found, error) {
-	found, err := c.RevisionAt(ctx, t, append(slices.Clip(opts), client.InBackup())...)
-	if cliutil.ErrorCode(err) == "bad_request" { // an older node
-		return c.RevisionAt(ctx, t, opts...)
-	}
-	return found, err
+	return c.RevisionAt(ctx, t, append(slices.Clip(opts), client.InBackup())...)
 }

@@ -1,12 +1,10 @@
 package consistency
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"strconv"
 	"strings"
 	"time"
@@ -44,15 +42,11 @@ func (f *WaitFlags) Options(cmd *cobra.Command) (opts []client.WriteOption, err 
 	case waits && f.wait <= 0:
 		return nil, problem.New("use a duration such as 5s", "--wait must be positive, not %v", f.wait)
 	case f.Sites == "site:":
-		noSite := problem.New("check for an unset shell variable, or use --await all", "--await site: names no site, and so waits for all")
-		if err := cliutil.WarnOrRefuse(cmd.ErrOrStderr(), noSite); err != nil {
-			return nil, err
-		}
-		fallthrough
+		return nil, problem.New("check for an unset shell variable, or use --await all", "--await site: names no site")
 	case f.Sites == "all":
 		opts = append(opts, client.Await("", f.wait))
 	case f.Sites != "":
-		opts = append(opts, client.Await(strings.ReplaceAll(f.Sites, "site:", ""), f.wait))
+		opts = append(opts, client.Await("site:"+strings.ReplaceAll(f.Sites, "site:", ""), f.wait))
 	}
 	if f.journals == "" {
 		return opts, nil
@@ -71,6 +65,10 @@ func (f *WaitFlags) Options(cmd *cobra.Command) (opts []client.WriteOption, err 
 // Wanted reports whether the write must wait for a journal or a site.
 func (f *WaitFlags) Wanted() bool { return f.journals != "" || f.Sites != "" }
 
+// Failed reports whether err means more than that a wait has timed out. After a timeout the write is committed,
+// so a command reports its results before the error, which Check returns again.
+func Failed(err error) bool { return err != nil && !errors.Is(err, command.ErrAwaitTimeout) }
+
 // CheckWrite calls Check with the metadata of a single write.
 func (f *WaitFlags) CheckWrite(meta client.Meta) error {
 	a := command.Awaited{
@@ -80,6 +78,7 @@ func (f *WaitFlags) CheckWrite(meta client.Meta) error {
 		MissingCount:  meta.MissingCount,
 		ClonedEdges:   meta.ClonedEdges,
 		ExcludedSites: meta.ExcludedSites,
+		Undelivered:   meta.Undelivered,
 		EmptySites:    meta.EmptySites,
 	}
 	a.ExcludedKeys, a.UncheckedSites = meta.ExcludedKeys, meta.UncheckedSites
@@ -95,6 +94,12 @@ func (f *WaitFlags) Check(a command.Awaited, index uint64) error {
 	if a.EmptySites != "" && f.Sites != "all" { // It is not an error, because sites are labeled before they open.
 		fmt.Fprintf(f.stderr(), "warning: --await skipped the sites that have no nodes: %s\n", cliutil.Printable(strings.ReplaceAll(a.EmptySites, ",", ", ")))
 	}
+	if a.Undelivered && !f.Partial {
+		sites := strings.ReplaceAll(a.ExcludedSites, ",", ", ")
+		cause := &command.Error{Code: command.ErrRevisionNotReached.Code, Message: "the edges of " + sites + " hold none of its keys"}
+		return problem.New("check the keys against holdfast sites policies, or use --await all",
+			"the write is committed at revision %d, but %w", index, cause)
+	}
 	if a.ExcludedKeys != "" { // It is not an error, because a transaction may also write keys for the home site.
 		fmt.Fprintf(f.stderr(), "warning: the write has keys that no awaited site holds, such as %s; check holdfast sites policies\n",
 			cliutil.Printable(strings.ReplaceAll(a.ExcludedKeys, ",", ", ")))
@@ -103,63 +108,24 @@ func (f *WaitFlags) Check(a command.Awaited, index uint64) error {
 		fmt.Fprintf(f.stderr(), "warning: this edge cannot check whether the edges of %s hold the written keys; to check that, write through a node at the home site\n",
 			cliutil.Printable(strings.ReplaceAll(a.UncheckedSites, ",", ", ")))
 	}
-	if !f.Wanted() || a.Await == command.AwaitDone {
-		return f.checkExcluded(a.ExcludedSites, index)
-	}
-	if f.journals == "" || a.MissingCount > 0 {
-		unconfirmed := command.Error{Code: command.ErrRevisionNotReached.Code, Message: describeMissing(a)}
-		return problem.New(fmt.Sprintf("check holdfast nodes --behind %d", index),
-			"the write is committed at index %d, but --await %s is not satisfied: %w", index, f.Sites, &unconfirmed)
-	}
-	unconfirmed := command.Error{Code: command.ErrRevisionNotReached.Code, Message: "confirmed by " + cmp.Or(a.Journaled, "no journal")}
-	return problem.New("check holdfast backup journals, and that the node's version supports waiting for journals",
-		"the write is committed at index %d, but --journaled %s is not satisfied: %w", index, f.journals, &unconfirmed)
-}
-
-// checkExcluded reports the awaited sites that do not receive a write. That is an error only in strict
-// mode, because scripts of earlier releases wait for all shops after a write that concerns one.
-func (f *WaitFlags) checkExcluded(sites string, index uint64) error {
-	if sites == "" {
+	if !f.Wanted() {
 		return nil
 	}
-	if f.Sites == "all" { // It names no site, so it also suits a key that is meant for only some.
-		fmt.Fprintf(f.stderr(), "note: the edges of %s hold none of the written keys\n", cliutil.Printable(strings.ReplaceAll(sites, ",", ", ")))
-		return nil
+	if a.ExcludedSites != "" && f.Sites == "all" { // It names no site, so it also suits a key that is meant for only some.
+		fmt.Fprintf(f.stderr(), "note: the edges of %s hold none of the written keys\n", cliutil.Printable(strings.ReplaceAll(a.ExcludedSites, ",", ", ")))
 	}
-	err := problem.New("check the keys against holdfast sites policies, or use --await all", "the write is committed at index %d, but %w", index,
-		&command.Error{Code: command.ErrRevisionNotReached.Code, Message: "the edges of " + strings.ReplaceAll(sites, ",", ", ") + " hold none of its keys"})
-	if cliutil.Strict() && !f.Partial {
-		return err
-	}
-	fmt.Fprintln(f.stderr(), "warning:", cliutil.Printable(err.Error()))
-	return nil
-}
-
-// describeMissing names the sites that have not confirmed a write. Older nodes do not report them.
-func describeMissing(a command.Awaited) string {
-	if a.MissingCount == 0 {
-		return "not confirmed by all sites"
-	}
-	names := strings.Split(a.MissingSites, ",")
-	text := "not confirmed by " + strings.Join(names, ", ")
-	if more := a.MissingCount - len(names); more > 0 {
-		text += fmt.Sprintf(" and %d more", more)
-	}
-	if a.ClonedEdges != "" {
-		text += ", and a cloned edge cannot confirm writes: " + strings.ReplaceAll(a.ClonedEdges, ",", ", ")
-	}
-	return text
+	return a.Err(index)
 }
 
 // AwaitRequired ends a command that skips the keys under prefix which already have the wanted contents.
 // An earlier run may have written them, and then failed because a required journal did not confirm that.
 func AwaitRequired(ctx context.Context, cmd *cobra.Command, c *client.Client, prefix string) error {
 	err := c.AwaitRequiredJournals(ctx, prefix)
-	switch e, ok := errors.AsType[*client.Error](err); {
-	case err == nil, ok && e.Status == http.StatusNotFound: // the node is too old for requirements
+	switch {
+	case err == nil:
 		return nil
 	case cliutil.IsUnreadable(err):
-		cliutil.Warner(cmd)(fmt.Sprintf("cannot check whether any required journals have the unchanged keys: %v", err))
+		cliutil.Warnf(cmd, "cannot check whether any required journals have the unchanged keys: %v", err)
 		return nil
 	}
 	return problem.New("check holdfast backup journals, and then run the command again",

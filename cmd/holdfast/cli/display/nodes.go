@@ -18,7 +18,7 @@ func IsStale(seconds float64) bool { return seconds < 0 || seconds > staleSecond
 
 // State returns the text that people read for the state of a replica or journal.
 func State(state string) string {
-	if state == "level" {
+	if state == command.ReplicaCaughtUp {
 		return InSync
 	}
 	return state

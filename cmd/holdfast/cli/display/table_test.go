@@ -44,9 +44,9 @@ e1    the disk is full
 	}
 }
 
-func TestDisplayState_CallsLevelInSync(t *testing.T) {
-	if level, paused := State("level"), State("paused"); level != "in sync" || paused != "paused" {
-		t.Errorf("%q, %q", level, paused)
+func TestDisplayState_CallsCaughtUpInSync(t *testing.T) {
+	if caughtUp, paused := State("level"), State("paused"); caughtUp != "in sync" || paused != "paused" {
+		t.Errorf("%q, %q", caughtUp, paused)
 	}
 }
 

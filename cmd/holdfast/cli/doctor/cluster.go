@@ -4,10 +4,8 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/condition"
-	"github.com/holdfast-db/holdfast/internal/health"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
@@ -16,7 +14,7 @@ func (c Cluster) bestInformed() int {
 	for _, informed := range []func(Node) bool{
 		func(n Node) bool { return n.Replica.Mode == "leader" },
 		Node.hasFullList,
-		func(n Node) bool { return hasLeader(n.sites) && n.Replica.Status == "level" },
+		func(n Node) bool { return hasLeader(n.sites) && n.Replica.Status == command.ReplicaCaughtUp },
 	} {
 		if i := slices.IndexFunc(c.Nodes, func(n Node) bool { return n.Unexamined == "" && informed(n) }); i >= 0 {
 			return i
@@ -25,19 +23,15 @@ func (c Cluster) bestInformed() int {
 	return -1
 }
 
-func (n Node) hasFullList() bool { return n.Unexamined == "" && !n.older && !n.list.Partial }
+func (n Node) hasFullList() bool { return n.Unexamined == "" && !n.list.Partial }
 
 // conditions returns the leader's list, and the problems that other nodes have not been able to report to the
-// leader. Without a leader, it merges the lists of all nodes. For an older node, it applies the servers' rules itself.
+// leader. Without a leader, it merges the lists of all nodes.
 func (c Cluster) conditions() []command.Condition {
 	all := slices.Clone(c.ofFeatures)
 	best := c.bestInformed()
 	for i, n := range c.Nodes {
 		list := n.list.Conditions
-		if n.older {
-			facts := health.Facts{Sites: n.sites, Edges: command.Edges{Edges: c.Edges.All, Silent: c.Edges.Silent}}
-			list = health.OfCluster(facts, condition.Node(n.Name, n.site), n.Replica)
-		}
 		if n.degraded != "" {
 			list = append(list, condition.Degraded.At(condition.Node(n.Name, ""), "%s", n.degraded))
 		}
@@ -92,15 +86,6 @@ func (c Cluster) addNotes(r *report) {
 	}
 	if !c.Nodes[best].hasFullList() {
 		r.add(partlyChecked, cluster, "the leader has not provided its list, so rollouts, shared resources, tokens and the trust between nodes were not checked")
-	}
-	var older []string
-	for _, n := range c.Nodes {
-		if n.older {
-			older = append(older, n.Name)
-		}
-	}
-	if older != nil {
-		r.add(partlyChecked, cliutil.Some(older, cliutil.NodesShown), "the free space and the limits of nodes with an older release were not checked")
 	}
 	if c.Edges.Unexamined != "" {
 		r.add(partlyChecked, cluster, "cannot list the edges: %s", c.Edges.Unexamined)

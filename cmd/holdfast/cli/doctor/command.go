@@ -202,5 +202,5 @@ func (e examination) String() string {
 	if e.healthy() {
 		result = "no problems found"
 	}
-	return display.Conditions(list) + fmt.Sprintf("examined %d of %s: %s\n", examined, units.Plural(len(e.cluster.Nodes), "node"), result)
+	return display.Conditions(list) + fmt.Sprintf("examined %d of %s: %s\n", examined, units.Plural(len(e.cluster.Nodes), "member"), result)
 }

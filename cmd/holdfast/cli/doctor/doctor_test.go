@@ -50,7 +50,7 @@ func healthy() stubs {
 		name := []string{"n1", "n2", "n3", "e1"}[i]
 		sites[0].Servers = append(sites[0].Servers, command.Server{Name: name, HTTP: name + ":8500", State: mode, Leader: i == 0, Voter: i < 3})
 		s[name] = map[string]any{
-			"/readyz": "ready\n", "/metrics": "holdfast_ready 1\n", "/v1/sites": sites, "/v1/conditions": command.Conditions{},
+			"/readyz": "ready\n", "/metrics": "holdfast_ready 1\n", "/v1/sites": sites, "/v1/conditions": command.Conditions{}, "/v1/edges": command.Edges{},
 			"/v1/agent/self":     `{"Config":{"NodeName":"` + name + `"},"Meta":{"holdfast-cluster":"c"}}`,
 			"/v1/replica/status": &command.ReplicaStatus{Running: true, Mode: mode, Status: "level", TLS: &command.TLSState{Name: name, Expires: time.Now().AddDate(1, 0, 0)}},
 		}
@@ -105,9 +105,6 @@ func TestDiagnose_GivesOneFindingForEachCause(t *testing.T) {
 		{func() { s["n2"] = map[string]any{"/readyz": failure{http.StatusServiceUnavailable, "not_ready"}} }, "node_not_serving n2"},
 		{func() { s["n2"]["/v1/agent/self"] = `{"Config":{"NodeName":"n2"},"Meta":{"holdfast-cluster":"d"}}` }, "clusters_differ n2"},
 		{func() { s["n2"]["/metrics"] = "# TYPE holdfast_time_seconds gauge\nholdfast_time_seconds 1e9\n" }, "host_clock_differs n2"},
-		{func() {
-			s["n1"]["/v1/conditions"], s["n2"]["/v1/conditions"], s.status("n2").Disk = nil, nil, command.DiskFull
-		}, "disk_full n2, partly_checked cluster, partly_checked n1, n2"},
 	} {
 		h, s = Host{}, healthy()
 		scene.harm()

@@ -57,7 +57,6 @@ type Node struct {
 
 	err      error // the error behind Unexamined
 	silent   bool  // the node did not respond at all
-	older    bool  // the node is too old to serve list
 	list     command.Conditions
 	sites    []command.Site
 	site     string // the name of its own site
@@ -124,7 +123,7 @@ func Examine(ctx context.Context, addresses []string, dial Dial, withholds Withh
 		const requests = 13 // those of fetchSetup
 		ctx, cancel := context.WithTimeout(ctx, requests*timeout)
 		defer cancel()
-		if err := c.fetchSetup(ctx, dial, c.Nodes[i]); err != nil && !cliutil.IsUnknownRoute(err) {
+		if err := c.fetchSetup(ctx, dial, c.Nodes[i]); err != nil {
 			c.Edges.Unexamined = describe(err)
 		}
 	}
@@ -254,10 +253,6 @@ func (n *Node) fetch(ctx context.Context, dial Dial, withholds Withholds, timeou
 	}
 
 	n.list, _, err = c.Conditions(next())
-	n.older = cliutil.IsUnknownRoute(err)
-	if n.older {
-		return nil
-	}
 	return err
 }
 

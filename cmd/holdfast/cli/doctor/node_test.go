@@ -62,7 +62,7 @@ func TestSupportBundle_ContainsNoSecretsOrValues(t *testing.T) {
 			}
 			all += string(content)
 		}
-		for _, want := range []string{want, "holdfast_store_keys 1", "examined 1 of 1 node"} {
+		for _, want := range []string{want, "holdfast_store_keys 1", "examined 1 of 1 member"} {
 			if !strings.Contains(all, want) {
 				t.Errorf("the bundle lacks %s:\n%.3000s", want, all)
 			}

@@ -39,7 +39,7 @@ func TestSend_DoesNotEndLocksAtTheTarget(t *testing.T) {
 		clitest.AcquireKeyAt(t, l.Config.HTTP, id, key, "mine")
 	}
 	for _, flag := range []string{"--dry-run", "--yes"} {
-		if r := clitest.Run(t, "", "send", "a/", "--to", "here/b/", "--mode", "repair", flag); strings.Count(r.Out, "end its lock") != len(keys) {
+		if r := clitest.Run(t, "", "copy", "send", "a/", "--to", "here/b/", "--mode", "repair", flag); strings.Count(r.Out, "end its lock") != len(keys) {
 			t.Errorf("%s: %+v", flag, r)
 		}
 	}
@@ -54,7 +54,7 @@ func TestMirror_DoesNotForwardAWriteThatRequiresAJournal(t *testing.T) {
 	l := clitest.NewNode(t)
 	dir := t.TempDir()
 	clitest.StartNodeWithKeys(t, l, "a/k")
-	clitest.Succeed(t, "mirror", "a/", "--to", "here/b/", "--forward", "--owner", "http://"+l.Config.HTTP)
+	clitest.Succeed(t, "copy", "mirror", "a/", "--to", "here/b/", "--forward", "--owner", "http://"+l.Config.HTTP)
 	clitest.Succeed(t, "backup", "set", "--to", dir)
 	clitest.Succeed(t, "backup", "require", "b/state/", "--wait", "10s")
 	clitest.Succeed(t, "kv", "put", "b/other", "v")
@@ -79,9 +79,9 @@ func TestSyncAndRecover_KeepTheHoldersOfASemaphoreInUse(t *testing.T) {
 		status    int
 		keepsIdle bool
 	}{
-		"prune":     {[]string{"kv", "sync", t.TempDir(), "s/", "--hidden", "--prune", "--allow-empty", "--force", "--yes"}, 0, false},
+		"prune":     {[]string{"kv", "sync", t.TempDir(), "s/", "--hidden", "--prune", "--allow-empty", "--yes"}, 0, false},
 		"overwrite": {[]string{"kv", "sync", dir, "s/", "--hidden"}, 1, true},
-		"recover":   {[]string{"journal", "recover", file, "--force", "--yes"}, 1, false},
+		"recover":   {[]string{"backup", "journal", "recover", file, "--force", "--yes"}, 1, false},
 	} {
 		clitest.Succeed(t, "kv", "put", "s/.lock", id)
 		clitest.Succeed(t, "kv", "put", "s/idle/.lock", "idle")
@@ -102,10 +102,10 @@ func TestCopies_KeepTheHoldersOfASemaphoreInUse(t *testing.T) {
 	id := strings.TrimSpace(clitest.Succeed(t, "session", "create").Out)
 	clitest.AcquireKeyAt(t, l.Config.HTTP, id, "s/"+id, "contender")
 	for _, args := range [][]string{
-		{"kv", "import", "-"},
+		{"kv", "import", "-", "--allow=mismatch"},
 		{"kv", "cp", "--overwrite", "other", "s/.lock"},
 		{"kv", "mv", "s/.lock", "moved"},
-		{"send", "s/", "--http-addr", source, "--to", l.Config.HTTP, "--mode", "overwrite", "--yes"},
+		{"copy", "send", "s/", "--http-addr", source, "--to", l.Config.HTTP, "--mode", "overwrite", "--yes"},
 	} {
 		clitest.Succeed(t, "kv", "put", "s/.lock", id)
 		r := clitest.Run(t, export, args...)

@@ -3,22 +3,23 @@ package effectstest
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // copyHazards are the columns of copyMatrix. Each is also the prefix under which the test sets it up.
 var copyHazards = [...]string{"partial", "foreign", "wider", "addttl", "dropttl", "held", "empty"}
 
-// copyCell says how one command treats one hazard in strict mode.
+// copyCell says how one command treats one hazard.
 type copyCell struct {
-	// says is a part of the output of a command that leaves the target unchanged. If it is a flag, that flag confirms the copy.
+	// says is a part of the output of a command that leaves the target unchanged. The copy succeeds
+	// with the flag that it names, or with the --allow that the command prints.
 	says string
 	// reason explains why the command has no guard.
 	reason string
@@ -29,8 +30,8 @@ type copyRow [len(copyHazards)]copyCell
 // copyMatrix has a row for each way of copying keys in bulk. In a command line, @ stands for the hazard.
 func copyMatrix() map[string]copyRow {
 	var (
-		foreign, wider = copyCell{says: "--allow-foreign"}, copyCell{says: "--allow-wider"}
-		force, empty   = copyCell{says: "--force"}, copyCell{says: "--allow-empty"}
+		foreign, wider = copyCell{says: "effect: mismatch"}, copyCell{says: "effect: expose"}
+		refused, empty = copyCell{says: "effect: "}, copyCell{says: "--allow-empty"}
 		locked, denied = copyCell{says: "lock"}, copyCell{says: "denied"}
 		uncovered      = copyCell{says: "holds only"}
 
@@ -39,28 +40,28 @@ func copyMatrix() map[string]copyRow {
 		plainFiles   = copyCell{reason: "configuration files have no TTL"}
 		named        = copyCell{reason: "the command line names the other cluster"}
 		exact        = copyCell{reason: "the user asks for the exact state of the source, which includes its TTLs"}
-		ownCluster   = copyCell{reason: "it needs --allow-foreign for any other cluster, even an empty one"}
+		ownCluster   = copyCell{reason: "it needs --allow mismatch for any other cluster, even an empty one"}
 	)
 	return map[string]copyRow{
-		"kv import @.json": {neverDeletes, foreign, wider, force, force, force, empty},
-		"kv cp --recurse --overwrite --yes src/@/ @/":               {denied, oneCluster, oneCluster, force, force, locked, neverDeletes},
-		"kv mv --recurse --overwrite --yes src/@/ @/":               {denied, oneCluster, oneCluster, force, force, locked, neverDeletes},
-		"kv load --prune --yes @.yaml @/":                           {force, foreign, wider, plainFiles, force, locked, {says: "allow"}},
-		"kv sync --prune --yes @ @/":                                {force, foreign, wider, plainFiles, force, locked, {says: "allow"}},
-		"send src/@/ --to TARGET/@/ --mode overwrite --yes":         {denied, named, wider, force, force, force, neverDeletes},
-		"send src/@/ --to TARGET/@/ --mode repair --yes":            {denied, named, wider, exact, exact, force, empty},
-		"send @/ --file @.json --to here --mode overwrite --yes":    {neverDeletes, foreign, wider, force, force, force, neverDeletes},
-		"send @/ --file @.snap --to here --mode repair --yes":       {uncovered, foreign, wider, exact, exact, force, empty},
-		"mirror src/@/ --to TARGET/@/ --replace --yes --id m":       {denied, named, wider, exact, exact, {says: "holds"}, empty},
-		"mirror @/ --from SOURCE/src/@/ --replace --yes --id m":     {denied, named, wider, exact, exact, {says: "holds"}, empty},
-		"export src/@/ --to TARGET/@/ --once --mode repair --yes":   {denied, named, wider, exact, exact, force, empty},
-		"import --from @.json --from-prefix @/ --mode repair --yes": {force, foreign, wider, exact, exact, force, empty},
-		"compare @.json here --prefix @/ --repair a-to-b --yes":     {force, foreign, wider, exact, exact, force, empty},
-		"compare here @.snap --prefix @/ --repair b-to-a --yes":     {uncovered, foreign, wider, exact, exact, force, empty},
-		"compare here/src/@/ TARGET/@/ --repair a-to-b --yes":       {denied, named, wider, exact, exact, force, empty},
-		"restore --from @.snap --prefix @/ --yes":                   {uncovered, foreign, wider, exact, exact, locked, empty},
-		"undo @/ --from @.snap --force --yes":                       {uncovered, foreign, wider, exact, exact, locked, empty},
-		"journal recover @.jsonl --force --yes":                     {neverDeletes, foreign, ownCluster, exact, exact, locked, {says: "is empty"}},
+		"kv import @.json": {neverDeletes, foreign, wider, refused, refused, refused, {reason: "the export of an empty prefix deletes nothing"}},
+		"kv cp --recurse --overwrite --yes src/@/ @/":                 {denied, oneCluster, oneCluster, refused, refused, locked, neverDeletes},
+		"kv mv --recurse --overwrite --yes src/@/ @/":                 {denied, oneCluster, oneCluster, refused, refused, locked, neverDeletes},
+		"kv load --prune --yes @.yaml @/":                             {refused, foreign, wider, plainFiles, refused, locked, {says: "allow"}},
+		"kv sync --prune --yes @ @/":                                  {refused, foreign, wider, plainFiles, refused, locked, {says: "allow"}},
+		"copy send src/@/ --to TARGET/@/ --mode overwrite --yes":      {denied, named, wider, refused, refused, refused, neverDeletes},
+		"copy send src/@/ --to TARGET/@/ --mode repair --yes":         {denied, named, wider, exact, exact, refused, empty},
+		"copy send @/ --file @.json --to here --mode overwrite --yes": {neverDeletes, foreign, wider, refused, refused, refused, neverDeletes},
+		"copy send @/ --file @.snap --to here --mode repair --yes":    {uncovered, foreign, wider, exact, exact, refused, empty},
+		"copy mirror src/@/ --to TARGET/@/ --replace --yes --id m":    {denied, named, wider, exact, exact, {says: "holds"}, empty},
+		"copy mirror @/ --from SOURCE/src/@/ --replace --yes --id m":  {denied, named, wider, exact, exact, {says: "holds"}, empty},
+		"migrate to TARGET/@/ src/@/ --once --mode repair --yes":      {denied, named, wider, exact, exact, refused, empty},
+		"migrate from @.json --from-prefix @/ --mode repair --yes":    {refused, foreign, wider, exact, exact, refused, empty},
+		"copy compare @.json here --prefix @/ --repair a-to-b --yes":  {refused, foreign, wider, exact, exact, refused, empty},
+		"copy compare here @.snap --prefix @/ --repair b-to-a --yes":  {uncovered, foreign, wider, exact, exact, refused, empty},
+		"copy compare here/src/@/ TARGET/@/ --repair a-to-b --yes":    {denied, named, wider, exact, exact, refused, empty},
+		"restore --from @.snap --prefix @/ --yes":                     {uncovered, foreign, wider, exact, exact, locked, refused},
+		"undo @/ --from @.snap --force --yes":                         {uncovered, foreign, wider, exact, exact, locked, refused},
+		"backup journal recover @.jsonl --force --yes":                {neverDeletes, foreign, ownCluster, exact, exact, locked, {says: "is empty"}},
 	}
 }
 
@@ -119,7 +120,6 @@ func newCopyFixture(t *testing.T) (f copyFixture) {
 		clitest.SucceedLines(t, "kv export "+hazard+"/ -o "+hazard+".json")
 	}
 	clitest.AcquireKeyAt(t, f.target, clitest.SucceedLines(t, "session create"), "held/k", "old")
-	t.Setenv(cliutil.StrictVariable, "1")
 	return f
 }
 
@@ -128,10 +128,10 @@ func (f copyFixture) prepare(t *testing.T, line, hazard string) string {
 	reset := map[string][]string{
 		"wider":   {"kv delete --recurse --yes wider/"},
 		"addttl":  {"kv put src/addttl/k 1 --ttl 1h"},
-		"dropttl": {"kv put src/dropttl/k 1", "kv put --force dropttl/k old --ttl 1h"},
+		"dropttl": {"kv put src/dropttl/k 1", "kv put dropttl/k old --ttl 1h"},
 		"held":    {"kv put src/held/k 1"},
 	}
-	clitest.SucceedLines(t, "kv put --force "+hazard+"/k old")
+	clitest.SucceedLines(t, "kv put "+hazard+"/k old")
 	clitest.SucceedLines(t, reset[hazard]...)
 	source := f.target
 	switch token := map[string]string{"partial": f.team, "wider": f.admin}[hazard]; {
@@ -140,10 +140,10 @@ func (f copyFixture) prepare(t *testing.T, line, hazard string) string {
 		source, line = f.protected, line+" --from-token "+token
 	case strings.Contains(line, "src/"):
 		line += " --http-addr " + f.protected + " --token " + token
-	case hazard == "partial" && strings.Contains(line, ".json") && strings.Contains(line, "repair"): // The file records no origin.
-		line += " --allow-foreign"
+	case hazard == "partial" && strings.Contains(line, ".json") && strings.Contains(line, "repair"): // The file is from another, protected cluster.
+		line += " --allow mismatch,expose"
 	case hazard == "partial" && strings.Contains(line, "--prune"):
-		line += " --allow-wider"
+		line += " --allow expose"
 	}
 	return strings.NewReplacer("@", hazard, "SOURCE", source, "TARGET", f.target).Replace(line)
 }
@@ -164,22 +164,25 @@ func TestBulkCopies_GuardOrDeclareEachHazard(t *testing.T) {
 				export := "kv export --consistent " + copyHazards[i] + "/"
 				before := clitest.SucceedLines(t, export)
 				r = clitest.Run(t, "", strings.Fields(line)...)
-				if strings.HasPrefix(line, "mirror") {
-					clitest.Run(t, "", "jobs", "end", "m", "--yes")
-					clitest.Run(t, "", "jobs", "end", "m", "--yes", "--http-addr", f.protected, "--token", f.admin)
+				if strings.HasPrefix(line, "copy mirror") {
+					clitest.Run(t, "", "copy", "jobs", "end", "m", "--yes")
+					clitest.Run(t, "", "copy", "jobs", "end", "m", "--yes", "--http-addr", f.protected, "--token", f.admin)
 				}
 				return r, clitest.SucceedLines(t, export) != before
 			}
-			want := cell.says
-			if strings.HasPrefix(want, "--") { // The refusal names --allow, of which the flag is an alias.
-				want = "--allow"
-			}
-			if r, changed := run(line); changed || r.Status == 0 || !strings.Contains(r.Out+r.Err, want) {
+			r, changed := run(line)
+			if changed || r.Status == 0 || !strings.Contains(r.Out+r.Err, cell.says) {
 				t.Errorf("%s: want a failure with %q, got changed=%v, %+v", line, cell.says, changed, r)
-			} else if strings.HasPrefix(cell.says, "--") {
-				if r, _ := run(line + " " + cell.says); r.Status != 0 {
-					t.Errorf("%s: %s does not confirm it: %+v", line, cell.says, r)
-				}
+				continue
+			}
+			flag := cell.says
+			if strings.HasPrefix(flag, "effect: ") {
+				flag = strings.Join(regexp.MustCompile(`--allow [a-z,-]+`).FindAllString(r.Err, -1), " ")
+			} else if !strings.HasPrefix(flag, "--") {
+				continue
+			}
+			if r, _ := run(line + " " + flag); r.Status != 0 {
+				t.Errorf("%s: %s does not confirm it: %+v", line, flag, r)
 			}
 		}
 	}
@@ -189,28 +192,27 @@ func TestBulkCopies_CheckTheOriginOnlyWhereItMatters(t *testing.T) {
 	long.Skip(t)
 	f := newCopyFixture(t)
 	clitest.SucceedLines(t, "kv put foreign/other 1")
-	clitest.WantNoWarning(t, "kv import foreign.json", "kv import foreign.json", "kv import foreign.json --prefix new/", "kv import partial.json",
-		"send foreign/ --file foreign.snap --to here/newer/ --mode repair --yes")
-	clitest.WantLine(t, "compare foreign.snap here --prefix foreign/ --repair a-to-b --yes --force", 1, "mismatch")
-	clitest.WantLine(t, "send wider/ --file protected.snap --to here", 1, "expose")
+	clitest.WantNoWarning(t, "kv import foreign.json", "kv import foreign.json", "kv import foreign.json --prefix new/", "kv import partial.json --allow expose",
+		"copy send foreign/ --file foreign.snap --to here/newer/ --mode repair --yes")
+	clitest.WantLine(t, "copy compare foreign.snap here --prefix foreign/ --repair a-to-b --yes --allow mass-delete,overwrite", 1, "mismatch")
+	clitest.WantLine(t, "copy send wider/ --file protected.snap --to here", 1, "expose")
 	clitest.WantLine(t, "restore --from wider.snap --data-dir rebuilt --node n1 --site home", 1, "holds only")
-	clitest.WantLine(t, "compare here consul://"+f.target+" --prefix addttl/", 0, "TTLs")
+	clitest.WantLine(t, "copy compare here consul://"+f.target+" --prefix addttl/", 0, "TTLs")
 
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t))
 	clitest.WantLine(t, "snapshot restore wider.snap --yes", 1, "expose")
 
 	t.Setenv("HOLDFAST_HTTP_ADDR", f.protected)
 	t.Setenv("HOLDFAST_TOKEN", f.admin)
-	clitest.WantLine(t, "export wider/ --once --to consul://"+f.target, 1, "expose")
+	clitest.WantLine(t, "migrate to consul://"+f.target+" wider/ --once", 1, "expose")
 	clitest.WantNoWarning(t, "kv import wider.json", "kv export partial/ -o full.json", "kv export partial/ --partial -o full.json")
 	backup := filepath.Join(t.TempDir(), "backup")
 	clitest.SucceedLines(t, "backup set --to "+backup, "kv put wider/k 2 --journaled backup --wait 1m", "kv put wider/k 3 --reason slip --journaled backup --wait 1m")
 	for _, line := range []string{"undo wider/ --author reason:slip --force", "restore --prefix wider/"} {
-		clitest.WantLine(t, line+" --yes --allow-foreign --from "+backup+" --http-addr "+f.target, 1, "expose")
+		clitest.WantLine(t, line+" --yes --allow mismatch --from "+backup+" --http-addr "+f.target, 1, "expose")
 	}
 	partial := "kv export partial/ --partial -o full.json --token " + f.team
 	clitest.WantLine(t, partial, 1, "overwrite")
-	clitest.SucceedLines(t, partial+" --force", partial)
-	t.Setenv(cliutil.StrictVariable, "")
-	clitest.WantLine(t, "send wider/ --to "+f.target, 0, "warning: expose")
+	clitest.SucceedLines(t, partial+" --allow overwrite", partial)
+	clitest.WantLine(t, "copy send wider/ --to "+f.target, 1, "expose")
 }

@@ -11,7 +11,6 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 )
 
 // failReads starts a node that accepts writes, and responds to reads with an error.
@@ -44,7 +43,6 @@ func failPaths(t *testing.T, prefix string) {
 }
 
 func TestGuards_AllowWritesWithoutReadAccess(t *testing.T) {
-	t.Setenv(cliutil.StrictVariable, "1")
 	for status, code := range map[int]string{http.StatusForbidden: "forbidden", http.StatusMisdirectedRequest: "outside_subset"} {
 		failReads(t, status, code)
 		clitest.WantNoWarning(t, "kv put k 1", "kv delete k", "kv delete --recurse --yes k")
@@ -56,7 +54,6 @@ func TestRestore_ReportsAFailedRead(t *testing.T) {
 	t.Chdir(t.TempDir())
 	clitest.Succeed(t, "snapshot", "save", "s")
 	failPaths(t, "/v1/plan/")
-	t.Setenv(cliutil.StrictVariable, "1")
 	clitest.WantLine(t, "snapshot restore s --yes", 0, "could not check")
 }
 
@@ -65,21 +62,19 @@ func TestUndo_ReportsAFailedCheckOfTheJournalsCluster(t *testing.T) {
 	backup := t.TempDir()
 	clitest.Succeed(t, "backup", "set", "--to", backup)
 	clitest.Succeed(t, "kv", "put", "app/a", "2", "--reason", "deploy", "--journaled", "backup", "--wait", "1m")
-	clitest.Succeed(t, "backup", "off", "--yes")
+	clitest.Succeed(t, "backup", "off", "--yes", "--allow=weaken-backup")
 	failPaths(t, "/v1/kv/")
-	t.Setenv(cliutil.StrictVariable, "1")
 	clitest.WantLine(t, "undo app/ --author reason:deploy --yes --from "+backup, 0, "could not check")
 }
 
 func TestMirror_ChecksATakeover(t *testing.T) {
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a", "app/b", "other/c")
-	clitest.Succeed(t, "mirror", "app/", "--to", "here/copy/", "--id", "m")
-	clitest.Succeed(t, "jobs", "end", "m", "--force", "--yes")
-	t.Setenv(cliutil.StrictVariable, "1")
+	clitest.Succeed(t, "copy", "mirror", "app/", "--to", "here/copy/", "--id", "m")
+	clitest.Succeed(t, "copy", "jobs", "end", "m", "--force", "--yes")
 	const takeover = " --to here/copy/ --id m --replace --yes"
-	clitest.WantLine(t, "mirror other/"+takeover, 1, "mass-delete")
-	clitest.WantLine(t, "mirror app/ --except app/secrte"+takeover, 1, "--allow-unmatched")
-	clitest.WantNoWarning(t, "mirror app/"+takeover)
+	clitest.WantLine(t, "copy mirror other/"+takeover, 1, "mass-delete")
+	clitest.WantLine(t, "copy mirror app/ --except app/a,app/b"+takeover, 1, "--allow-unmatched")
+	clitest.WantNoWarning(t, "copy mirror app/"+takeover)
 }
 
 func TestKVExport_AssumesACLsIfTheModeIsUnreadable(t *testing.T) {
@@ -90,27 +85,23 @@ func TestKVExport_AssumesACLsIfTheModeIsUnreadable(t *testing.T) {
 		fmt.Fprintln(w, `[{"key":"a/1","flags":0,"value":""}]`)
 		return true
 	})
-	t.Setenv(cliutil.StrictVariable, "1")
 	clitest.WantLine(t, "kv export a/ --token t", 0, `"acl_mode":"deny"`)
 }
 
 func TestKVImport_ReportsAnExportThatIsCutAtALineEnd(t *testing.T) {
-	clitest.StartStrictWithKeys(t, "a/1 a/2")
+	clitest.StartInDirWithKeys(t, "a/1 a/2")
 	whole := clitest.Succeed(t, "kv", "export", "a/", "--format=ndjson").Out
 	clitest.EditFile(t, "whole", whole)
 	clitest.EditFile(t, "cut", strings.SplitAfter(whole, "\n")[0])
-	for _, line := range []string{"kv import ", "send a/ --to here/b/ --file "} {
-		t.Setenv(cliutil.StrictVariable, "")
-		clitest.WantLine(t, line+"cut", 0, "truncated")
-		t.Setenv(cliutil.StrictVariable, "1")
+	for _, line := range []string{"kv import ", "copy send a/ --to here/b/ --file "} {
 		clitest.WantLine(t, line+"cut", 1, "truncated")
 		clitest.WantNoWarning(t, line+"whole")
 	}
-	clitest.WantNoWarning(t, "kv import cut --force")
+	clitest.WantNoWarning(t, "kv import cut --allow overwrite")
 }
 
 func TestKVImport_RefillsADeletedPrefixWithoutAnEffect(t *testing.T) {
-	clitest.StartStrictWithKeys(t, "a/1 a/2")
+	clitest.StartInDirWithKeys(t, "a/1 a/2")
 	clitest.Enforce(t, "")
 	clitest.Succeed(t, "kv", "export", "a/", "-o", "a.json")
 	clitest.Succeed(t, "kv", "delete", "--recurse", "--yes", "a/")

@@ -22,10 +22,9 @@ func stubReads(t *testing.T, bodies map[string]string) {
 
 func TestIdentityFile_NeedsRecipientForWriting(t *testing.T) {
 	clitest.StartBootstrapped(t)
-	t.Setenv("HOLDFAST_STRICT", "1")
 	key := filepath.Join(t.TempDir(), "missing")
 	clitest.WantOnStderr(t, 1, "weaken-backup", "backup", "set", "--to", t.TempDir(), "--identity-file", key, "--wait=0")
-	clitest.WantOnStderr(t, 1, "only decrypts", "journal", "--name=j", "--to", t.TempDir(), "--identity-file", key)
+	clitest.WantOnStderr(t, 1, "only decrypts", "backup", "journal", "--name=j", "--to", t.TempDir(), "--identity-file", key)
 }
 
 func TestBackupSet_FailsWithoutWriter(t *testing.T) {

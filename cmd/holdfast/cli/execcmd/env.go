@@ -113,14 +113,19 @@ func setsVariable(r command.Record, prefix string) bool {
 
 // assign returns the record that sets each variable. records has one element for each prefix.
 func (f *envFlags) assign(records []iter.Seq[command.Record]) (map[string]command.Record, error) {
-	all := map[string]command.Record{}
+	layers := make([]document.Layer, len(f.prefixes))
 	for i, prefix := range f.prefixes {
+		layers[i] = document.Layer{Prefix: prefix, Records: slices.Collect(records[i])}
+	}
+	all := map[string]command.Record{}
+	for _, l := range document.Merge(layers) {
 		own := map[string]command.Record{}
-		for r := range records[i] {
-			if !setsVariable(r, prefix) {
+		for _, r := range l.Records {
+			if !setsVariable(r, l.Prefix) {
 				continue
 			}
-			name := f.variableName(r.Key[len(prefix):])
+			r.Value = document.Text(r)
+			name := f.variableName(r.Key[len(l.Prefix):])
 			if other, taken := own[name]; taken {
 				return nil, document.VariableCollision(other.Key, r.Key, name)
 			}

@@ -18,9 +18,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
-	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/consistency"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/follow"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/hooks"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -126,10 +124,7 @@ func runExec(cmd *cobra.Command, conn *cliutil.Conn, flags *execFlags, line []st
 		return err
 	}
 	if slices.Contains(flags.prefixes, "") && !flags.all {
-		everyKey := problem.New("check for an unset shell variable, or confirm with --all", `the prefix "/" selects every key`)
-		if err := cliutil.WarnOrRefuse(cmd.ErrOrStderr(), everyKey); err != nil {
-			return err
-		}
+		return problem.New("check for an unset shell variable, or confirm with --all", `the prefix "/" selects every key`)
 	}
 	path, err := findCommand(line[0])
 	if err != nil {
@@ -170,8 +165,8 @@ func runExec(cmd *cobra.Command, conn *cliutil.Conn, flags *execFlags, line []st
 		return cliutil.WithStatus(execFailed, err)
 	}
 
-	for _, prefix := range flags.prefixes {
-		consistency.WarnOfPartialMirror(cmd, *conn, c, prefix, client.Meta{})
+	for _, status := range source.mirrors {
+		status.WarnIfPartial(cmd, *conn, c)
 	}
 
 	if !flags.follows() {

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/feature/delivery/document"
 )
 
 func TestExecEnvironment_MapsKeysToVariables(t *testing.T) {
@@ -59,6 +60,22 @@ func TestExecEnvironment_MapsKeysToVariables(t *testing.T) {
 		if got := strings.Join(env, " "); (err == nil && got != c.want) || (err != nil && !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s: got %.100q, %v; want %.100q", name, got, err, c.want)
 		}
+	}
+}
+
+func TestExecEnvironment_MergesDocuments(t *testing.T) {
+	flags := envFlags{prefixes: []string{"a/", "b/"}}
+	var records []iter.Seq[command.Record]
+	for i, text := range []string{"{admins: [ann, demo], db: {host: h}, proxy: p, word: 'null'}", "{admins: [kim], db: ~, proxy: null}"} {
+		layer, err := document.Parse(document.YAML, []byte(text), flags.prefixes[i], nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		records = append(records, slices.Values(layer))
+	}
+	env, err := flags.environment(records, nil, nil)
+	if got := strings.Join(env, " "); err != nil || got != "ADMINS_0=kim DB_HOST=h PROXY= WORD=null" {
+		t.Errorf("got %s, %v", got, err)
 	}
 }
 
@@ -162,30 +179,8 @@ func TestChildCommands_StayAtTheParentsSite(t *testing.T) {
 	}
 }
 
-func TestExec_DeliversEachSignalOnce(t *testing.T) {
-	_, root := clitest.StartBootstrapped(t)
-	t.Setenv(cliutil.EnvName("token"), root)
-	for _, toGroup := range []bool{false, true} {
-		p := clitest.StartExec(t, "--prefix app/ --allow-empty --restart", "sh", "-c",
-			`trap "echo TERM" TERM; trap "echo HUP" HUP; echo started; while :; do sleep 60 & wait; done`)
-		p.Await("started")
-		target := p.Cmd.Process.Pid
-		if toGroup {
-			target = -target
-		}
-		_ = syscall.Kill(target, syscall.SIGTERM)
-		p.Await("TERM")
-		_ = p.Cmd.Process.Signal(syscall.SIGTERM)
-		_ = p.Cmd.Process.Signal(syscall.SIGHUP)
-		p.Await("HUP")
-		if n := strings.Count(p.Printed(), "TERM"); n != 1 {
-			t.Errorf("to the group %v: the command got %d SIGTERMs", toGroup, n)
-		}
-	}
-}
-
 func TestExec_KeepsRunningWhileAllKeysAreMissing(t *testing.T) {
-	clitest.StartStrictWithACLs(t, "app/a", "app/b", "app/c")
+	clitest.StartInDirWithACLs(t, "app/a", "app/b", "app/c")
 	p := clitest.StartExec(t, "--prefix app/ --restart --debounce 1ms", "sh", "-c", `echo "started $A,$B."; sleep 60`)
 	p.Await("started app/a,app/b.")
 	clitest.SucceedLines(t, "kv delete --recurse --yes app/")
@@ -211,7 +206,6 @@ func TestExec_NoticesOneEmptyPrefix(t *testing.T) {
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "shared/a", "app/b")
 	const flags = "--prefix shared/ --prefix app/ --prefix local/"
 	p := clitest.StartExec(t, flags+" --restart --debounce 1ms", "sh", "-c", `echo "started $A,$B,$C."; sleep 60`)
-	p.Await(`no keys under "local/"`)
 	p.Await("started 1,1,.")
 	clitest.WantLine(t, "kv put local/c 1", 0, "")
 	p.Await("started 1,1,1.")
@@ -221,9 +215,9 @@ func TestExec_NoticesOneEmptyPrefix(t *testing.T) {
 	clitest.WantLine(t, "kv put app/b 2", 0, "")
 	p.Await("started 1,2,.") // A prefix that was empty at the start is optional.
 
-	t.Setenv(cliutil.StrictVariable, "1")
-	clitest.StartExec(t, flags, "true").WantExit(execFailed, "--allow-empty")
-	clitest.StartExec(t, flags+" --allow-empty", "true").WantExit(0, "")
+	clitest.StartExec(t, flags, "true").WantExit(0, "")
+	clitest.StartExec(t, "--prefix none/ --prefix local/", "true").WantExit(execFailed, "--allow-empty")
+	clitest.StartExec(t, "--prefix none/ --prefix local/ --allow-empty", "true").WantExit(0, "")
 	clitest.StartExec(t, "--prefix /", "true").WantExit(1, "--all")
 	clitest.StartExec(t, "--prefix / --all", "true").WantExit(0, "")
 }

@@ -1,12 +1,15 @@
 package execcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"iter"
 	"slices"
+	"strings"
+	"sync"
 	"time"
 
 	"github.com/holdfast-db/holdfast/client"
@@ -41,7 +44,9 @@ type envSource struct {
 	warnings    follow.RetryWarner
 	needsLeader bool // the client gets its token from a login, and has no fallback
 
-	caches []*client.Cache // one for each prefix
+	// caches and mirrors have an element for each prefix.
+	caches  []*client.Cache
+	mirrors []consistency.MirrorStatus
 	// counts has the number of each prefix's keys in the last environment, or 0 if it had none at the start.
 	counts    []int
 	countedAt uint64 // the revision of counts
@@ -73,20 +78,14 @@ func (s *envSource) open(ctx context.Context) ([]string, error) {
 		ctx, cancel = context.WithTimeoutCause(ctx, timeout, late)
 		defer cancel()
 	}
-	for _, prefix := range s.flags.prefixes {
-		if err := consistency.CatchUpUnderLock(ctx, s.c, prefix, s.log); err != nil {
-			return nil, err
-		}
-		cache, err := s.c.Cache(ctx, prefix, client.CacheOptions{})
-		if err != nil {
-			if err == context.Cause(ctx) && !s.needsLeader { // No attempt has ended, so err names no cause.
-				if _, loginErr := s.c.Secret(ctx); loginErr != nil {
-					err = fmt.Errorf("%w: the login has not completed, and no node has accepted --fallback-token-file", err)
-				}
+	s.caches, s.mirrors = make([]*client.Cache, len(s.flags.prefixes)), make([]consistency.MirrorStatus, len(s.flags.prefixes))
+	if err := s.eachPrefix(ctx, s.openPrefix); err != nil {
+		if err == context.Cause(ctx) && !s.needsLeader { // No attempt has ended, so err names no cause.
+			if _, loginErr := s.c.Secret(ctx); loginErr != nil {
+				err = fmt.Errorf("%w: the login has not completed, and no node has accepted --fallback-token-file", err)
 			}
-			return nil, err
 		}
-		s.caches = append(s.caches, cache)
+		return nil, err
 	}
 	if limit := s.flags.maxStale; limit > 0 {
 		if age, known := s.age(); age > limit {
@@ -97,9 +96,50 @@ func (s *envSource) open(ctx context.Context) ([]string, error) {
 	return s.read(ctx, 0)
 }
 
+// eachPrefix calls do with the position of each prefix, concurrently. It returns the error of the first prefix that has one.
+func (s *envSource) eachPrefix(ctx context.Context, do func(ctx context.Context, i int) error) error {
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	results := make([]chan error, len(s.flags.prefixes))
+	for i := range results {
+		results[i] = make(chan error, 1)
+		calls.Go(func() { results[i] <- do(ctx, i) })
+	}
+	for _, result := range results {
+		if err := <-result; err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// openPrefix loads the keys of one prefix, and meanwhile asks for its mirrors.
+func (s *envSource) openPrefix(ctx context.Context, i int) (err error) {
+	prefix := s.flags.prefixes[i]
+	if err := consistency.CatchUpUnderLock(ctx, s.c, prefix); err != nil {
+		return err
+	}
+	var asking sync.WaitGroup
+	var unanswered error
+	asking.Go(func() { s.mirrors[i], unanswered = consistency.ReadMirrorStatus(ctx, s.c, prefix) })
+	s.caches[i], err = s.c.Cache(ctx, prefix, client.CacheOptions{})
+	asking.Wait()
+	if err != nil {
+		return err
+	}
+	if unanswered != nil { // The cache may have waited for the node to start.
+		s.mirrors[i], _ = consistency.ReadMirrorStatus(ctx, s.c, prefix)
+	}
+	return s.mirrors[i].CheckFinished()
+}
+
 func (s *envSource) close() {
 	for _, cache := range s.caches {
-		cache.Close()
+		if cache != nil {
+			cache.Close()
+		}
 	}
 }
 
@@ -168,25 +208,25 @@ func (s *envSource) isOutdated() bool {
 // recordsAt returns the records of each prefix at a revision. It uses the views that have that revision.
 func (s *envSource) recordsAt(ctx context.Context, views []*client.CacheView, revision uint64) ([]iter.Seq[command.Record], error) {
 	records := make([]iter.Seq[command.Record], len(views))
-	for i, view := range views {
-		records[i] = view.List("")
-		if view.Revision() == revision {
-			continue
+	return records, s.eachPrefix(ctx, func(ctx context.Context, i int) error {
+		records[i] = views[i].List("")
+		if views[i].Revision() == revision {
+			return nil
 		}
 		listed, meta, err := s.c.List(ctx, s.flags.prefixes[i], client.AtRevision(revision, 0))
 		if err == nil && meta.Filtered {
 			err = command.ErrForbidden
 		}
 		if err != nil {
-			return nil, fmt.Errorf("%w: %w", errKeysUnavailable, err)
+			return fmt.Errorf("%w: %w", errKeysUnavailable, err)
 		}
 		records[i] = slices.Values(listed)
-	}
-	return records, nil
+		return nil
+	})
 }
 
-// checkEmpty returns an error if a prefix that had keys at the start has lost them all. A prefix that is empty at the
-// start is only a likely mistake, because it may be meant for optional overrides.
+// checkEmpty returns an error if all prefixes are empty at the start, or if one that had keys then has lost them all.
+// A prefix that is empty at the start may be meant for optional overrides.
 func (s *envSource) checkEmpty(ctx context.Context, records []iter.Seq[command.Record], revision uint64) error {
 	counts := make([]int, len(records))
 	for i, prefix := range s.flags.prefixes {
@@ -195,20 +235,17 @@ func (s *envSource) checkEmpty(ctx context.Context, records []iter.Seq[command.R
 				counts[i]++
 			}
 		}
-		var err error
 		switch {
-		case s.counts == nil && counts[i] == 0:
-			err = cliutil.WarnOrRefuse(s.log, problem.New("check --prefix, or add --allow-empty", "there are no keys under %q", prefix))
 		case s.counts == nil:
 		case s.counts[i] == 0:
 			counts[i] = 0 // the prefix stays optional
 		case counts[i] == 0 && hooks.EndsInRollback(ctx, s.c, prefix, s.countedAt, revision):
 		case counts[i] == 0:
-			err = problem.New("restore them, or start again with --allow-empty", "there are no keys under %q any more", prefix)
+			return problem.New("restore them, or start again with --allow-empty", "there are no keys under %q any more", prefix)
 		}
-		if err != nil {
-			return err
-		}
+	}
+	if s.counts == nil && slices.Max(counts) == 0 {
+		return problem.New("check --prefix, or add --allow-empty", "there are no keys under %q", cmp.Or(strings.Join(s.flags.prefixes, " or "), "/"))
 	}
 	s.counts, s.countedAt = counts, revision
 	return nil

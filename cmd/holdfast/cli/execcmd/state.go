@@ -59,7 +59,7 @@ func (s *envSource) identity(ctx context.Context) (string, error) {
 	return fmt.Sprintf("%q %q %q %q %v", place, s.line[0], f.prefixes, f.namePrefix, f.keepCase), err
 }
 
-// load locks and reads the state. Without --state-dir, a failure is only a likely mistake.
+// load locks and reads the state.
 func (v *versions) load(ctx context.Context, source *envSource) error {
 	identity, err := source.identity(ctx)
 	if err != nil {
@@ -74,10 +74,7 @@ func (v *versions) load(ctx context.Context, source *envSource) error {
 		}
 		err = cmp.Or(err, problem.New("set --state-dir", "there is no home directory"))
 	}
-	if v.hooks.StateDir != "" {
-		return err
-	}
-	return cliutil.WarnOrRefuse(v.log, fmt.Errorf("a restart would lose the last good variables: %w", err))
+	return fmt.Errorf("a restart would lose the last good variables: %w", err)
 }
 
 // open takes one of the numbered states of an identity, so that several instances can run side by side. It prefers

@@ -1,6 +1,7 @@
 package execcmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -32,13 +33,11 @@ type supervisor struct {
 	log       io.Writer
 	versions  *versions
 
-	witness *witness
-	pid     int
+	relay *proctree.Relay
+	pid   int
 	// killAt is set once the command has been asked to exit, and kill fires at that time.
 	killAt time.Time
 	kill   <-chan time.Time
-	// terminated is set once SIGTERM has been sent. A second one makes many programs exit uncleanly.
-	terminated bool
 	// restarting is set while the command is exiting in order to be started again.
 	restarting bool
 	// stopping is set if the user has sent a signal that is meant to end the command.
@@ -57,9 +56,9 @@ func (s *supervisor) run(ctx context.Context, updates <-chan change) error {
 		return cliutil.WithStatus(execFailed, ctx.Err())
 	}
 
-	s.witness = startWitness()
-	defer s.witness.stop()
 	proctree.Track()
+	s.relay = proctree.StartRelay()
+	defer s.relay.Close()
 	proctree.HideMemory()
 	if err := s.start(ctx); err != nil {
 		return err
@@ -77,7 +76,7 @@ func (s *supervisor) run(ctx context.Context, updates <-chan change) error {
 			s.update(ctx)
 		case <-s.kill:
 			fmt.Fprintf(s.log, "warning: killing %s, which has not exited within %v\n", s.line[0], s.killAfter)
-			proctree.Signal(syscall.SIGKILL)
+			proctree.Kill()
 		case <-exits:
 			status, exited := s.collect()
 			if !exited {
@@ -123,11 +122,26 @@ func (s *supervisor) spawn() error {
 	if err != nil {
 		return err
 	}
-	s.killAt, s.kill, s.terminated, s.restarting, s.stopping = time.Time{}, nil, false, false, false
-	if s.pid, err = syscall.ForkExec(path, s.line, &syscall.ProcAttr{Env: s.env, Files: []uintptr{0, 1, 2}}); err != nil {
+	env := s.withCurrentToken()
+	s.killAt, s.kill, s.restarting, s.stopping = time.Time{}, nil, false, false
+	s.relay.Reset()
+	if s.pid, err = syscall.ForkExec(path, s.line, &syscall.ProcAttr{Env: env, Files: []uintptr{0, 1, 2}}); err != nil {
 		return cannotRun(s.line[0], err)
 	}
 	return nil
+}
+
+// withCurrentToken returns s.env with the token that has replaced the first one. A new token alone restarts nothing.
+func (s *supervisor) withCurrentToken() []string {
+	name := cliutil.EnvName("token")
+	env := slices.Clone(s.env)
+	if i := slices.Index(env, name+"="+s.versions.inherited[name]); i >= 0 {
+		ctx, cancel := context.WithTimeout(context.Background(), cliutil.AdviceTimeout)
+		defer cancel()
+		secret, _ := s.versions.client.Secret(ctx) // If a login fails, the command still starts.
+		env[i] = name + "=" + cmp.Or(secret, s.versions.inherited[name])
+	}
+	return env
 }
 
 // collect reaps all children that have exited, and returns the status of the command if it is one
@@ -154,44 +168,19 @@ func (s *supervisor) cleanUp(signals <-chan os.Signal) {
 		}
 	}
 	forwardPending()
-	s.terminate(false)
+	s.beginExit(func() { s.relay.AskToStop(s.killAfter) })
 	proctree.Await(time.Until(s.killAt))
 	forwardPending()
 }
 
-// beginExit starts the time that the command has to exit, unless it is already running.
-func (s *supervisor) beginExit() {
+// beginExit suspends the health checks, calls ask, and then starts the time that the command has to exit, unless that is already running.
+func (s *supervisor) beginExit(ask func()) {
 	s.versions.Lock()
-	defer s.versions.Unlock()
 	s.versions.Suspend()
+	s.versions.Unlock()
+	ask()
 	if s.killAt.IsZero() {
 		s.killAt, s.kill = time.Now().Add(s.killAfter), time.After(s.killAfter)
-	}
-}
-
-// terminate asks the command and its child processes to exit, unless it has done so before. If
-// groupAsked is true, those in the process group of this process already have a SIGTERM.
-func (s *supervisor) terminate(groupAsked bool) {
-	if s.terminated {
-		return
-	}
-	s.beginExit()
-	s.terminated = true
-	for _, pid := range proctree.Descendants() {
-		if !groupAsked || !inOwnGroup(pid) {
-			_ = syscall.Kill(pid, syscall.SIGTERM)
-		}
-	}
-}
-
-func inOwnGroup(pid int) bool {
-	group, err := syscall.Getpgid(pid)
-	return err == nil && group == syscall.Getpgrp()
-}
-
-func (s *supervisor) signal(sig syscall.Signal) {
-	if s.pid > 0 {
-		_ = syscall.Kill(s.pid, sig) // The ID stays valid until collect has reaped the process.
 	}
 }
 
@@ -207,12 +196,12 @@ func (s *supervisor) update(ctx context.Context) {
 		_ = s.versions.handle(ctx, event{Kind: loop.Reloaded})
 	case s.onChange != 0:
 		fmt.Fprintf(s.log, "holdfast: sending %s to %s, because %s changed\n", unix.SignalName(s.onChange), s.line[0], names)
-		s.signal(s.onChange)
+		_ = syscall.Kill(s.pid, s.onChange) // The ID stays valid until collect has reaped the process.
 		_ = s.versions.handle(ctx, event{Kind: loop.Reloaded})
 	default:
 		fmt.Fprintf(s.log, "holdfast: restarting %s, because %s changed\n", s.line[0], names)
 		s.restarting = true
-		s.terminate(false)
+		s.beginExit(s.relay.Terminate)
 	}
 }
 
@@ -222,39 +211,16 @@ func (s *supervisor) forward(sig syscall.Signal) {
 	if asksToStop || (sig == syscall.SIGHUP && s.pid == 0) {
 		s.restarting, s.stopping = false, true
 	}
-	// The command must not get a signal twice, because many programs then exit uncleanly.
-	switch sig {
-	case syscall.SIGTERM:
-		s.terminate(s.witness.sharedWithGroup(sig))
-	case syscall.SIGINT, syscall.SIGQUIT:
-		shared := s.witness.sharedWithGroup(sig)
-		if shared && inForeground() {
-			return // The command may be an interactive program that survives the keystroke.
+	switch {
+	case sig == syscall.SIGTERM:
+		s.beginExit(s.relay.ForwardSIGTERM)
+	case s.pid > 0:
+		// An interactive program may survive a keystroke, so that starts no timer.
+		isKeystroke := !s.relay.Forward(sig, s.pid) && proctree.InForeground()
+		if sig == syscall.SIGINT && !isKeystroke {
+			s.beginExit(func() {})
 		}
-		if sig == syscall.SIGINT {
-			s.beginExit()
-		}
-		if !shared || !inOwnGroup(s.pid) {
-			s.signal(sig)
-		}
-	case syscall.SIGWINCH:
-		if !inForeground() {
-			s.signal(sig)
-		}
-	default:
-		s.signal(sig)
 	}
-}
-
-// inForeground reports whether this process is in the foreground process group of a terminal.
-func inForeground() bool {
-	tty, err := os.Open("/dev/tty")
-	if err != nil {
-		return false
-	}
-	defer func() { _ = tty.Close() }()
-	group, err := unix.IoctlGetInt(int(tty.Fd()), unix.TIOCGPGRP)
-	return err == nil && group == syscall.Getpgrp()
 }
 
 // changedVariables returns the names of the variables that differ between two sorted environments.

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/hooks"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/proctree"
 	"github.com/holdfast-db/holdfast/feature/delivery/loop"
 )
 
@@ -18,7 +19,7 @@ func TestSupervisor_GoesBackIfTheCommandCannotStart(t *testing.T) {
 	v.State.Earlier = []loop.Version[[]string]{{Digest: "1", ID: "1", Saved: good, WasHealthy: true}}
 	v.State.Current = loop.Version[[]string]{Digest: "2", ID: "2", Saved: huge}
 	_ = v.handle(t.Context(), event{Kind: loop.Started})
-	s := supervisor{line: []string{"true"}, versions: v}
+	s := supervisor{line: []string{"true"}, versions: v, relay: new(proctree.Relay)}
 	if err := s.start(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -116,14 +116,11 @@ func TestExec_SharesSavedVariablesOnlyWithinACluster(t *testing.T) {
 }
 
 func TestExec_ObjectsIfItCannotKeepState(t *testing.T) {
-	s, work := clitest.StartSite(t)
+	s, _ := clitest.StartSite(t)
 	s.Put("app/v", "1")
 	for _, name := range []string{"STATE_DIRECTORY", "XDG_STATE_HOME", "HOME"} {
 		t.Setenv(name, os.DevNull)
 	}
-	startWithHealth(t).Await("--state-dir")
-	awaitStarts(t, work, "1")
-	t.Setenv("HOLDFAST_STRICT", "1")
 	startWithHealth(t).WantExit(execFailed, "--state-dir")
 }
 

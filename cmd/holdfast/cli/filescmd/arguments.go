@@ -36,14 +36,14 @@ func checkWholeStore(cmd *cobra.Command, prefix string) error {
 	return needFlag(cmd, "all", `the prefix "/" selects every key`, "check for an unset shell variable")
 }
 
-// needFlag calls cliutil.WarnOrRefuse unless the named flag is set. A dry run only warns.
+// needFlag returns an error unless the named flag is set. A dry run only warns.
 func needFlag(cmd *cobra.Command, flag, cause, advice string) error {
 	switch mistake := problem.New(advice+", or add --"+flag, "%s", cause); {
 	case cliutil.AllSet(cmd, flag):
 	case cliutil.AllSet(cmd, "dry-run"):
 		cliutil.Warner(cmd)(mistake.Error())
 	default:
-		return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), mistake)
+		return mistake
 	}
 	return nil
 }

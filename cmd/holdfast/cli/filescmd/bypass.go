@@ -27,7 +27,7 @@ type stateLocator struct {
 	beside, root, attribute string
 }
 
-func (f *follower) locator() stateLocator {
+func (f *fileSync) locator() stateLocator {
 	path := realPath(f.target.path)
 	identity := path + "\x00" + f.prefix
 	return stateLocator{identity, filepath.Dir(path), f.target.root(), fmt.Sprintf("user.holdfast.state.%08x", crc32.ChecksumIEEE([]byte(identity)))}
@@ -52,7 +52,7 @@ func (l stateLocator) find() (dir string, found bool) {
 
 // checkUnhooked objects if a command without hooks replaces files whose last good version it would not save.
 // Once the command is allowed to bypass the hooks, it leaves the reports to them.
-func (f *follower) checkUnhooked() error {
+func (f *fileSync) checkUnhooked() error {
 	if f.target.path == "" || f.installer != nil || f.bypasses {
 		return nil
 	}
@@ -69,7 +69,7 @@ func (f *follower) checkUnhooked() error {
 }
 
 // refuse reports that reason, unless it is nil, keeps the command from installing the newest version. It returns reason.
-func (f *follower) refuse(reason error) error {
+func (f *fileSync) refuse(reason error) error {
 	if reason != nil && f.reads.Rev == 0 {
 		ctx, cancel := context.WithTimeout(f.cmd.Context(), cliutil.LookupTimeout)
 		defer cancel()
@@ -82,7 +82,7 @@ func (f *follower) refuse(reason error) error {
 
 // reportUntested reports a failure of v, unless the hooks have installed it. An operator's mistyped command thus
 // does not halt a rollout that has succeeded here.
-func (f *follower) reportUntested(v version, reason error) {
+func (f *fileSync) reportUntested(v version, reason error) {
 	var s installState
 	l := f.locator()
 	err := hooks.ReadState(l.parent(), l.identity, &s)

@@ -66,6 +66,8 @@ holdfast kv sync.`,
 	}
 	flags.add(cmd, "file")
 	cmd.Flags().StringVar(&format, "format", "", "format of FILE: "+formatNames+" (default: from its name)")
+	cmd.Flags().String("dialect", "",
+		"dialect of a .env file: expand (references and continued lines) or literal (default: refuse a file whose meaning depends on it)")
 	cmd.Flags().IntVar(&number, "document", 0, "`number` of the document to load from a YAML or .properties file that has several, counted from 1")
 	return cmd
 }
@@ -97,28 +99,46 @@ func readDocument(cmd *cobra.Command, in *cliutil.Source, path, name, formatFlag
 		effects.Note(command.EffectExpose, "a file that looks like "+kind+" is stored", name)
 	}
 	source := &upload.Source{Name: name, Prefix: prefix, Format: format}
-	source.ReadOrigin(in.File(), file, text)
+	source.ReadOrigin(in.File())
 	if cmd.Flags().Changed("document") {
 		if text, err = document.Select(format, text, number); err != nil {
 			return nil, err
 		}
 	}
-	source.Records, err = document.Parse(format, text, prefix, func(warning string) { cliutil.Warner(cmd)(name + ": " + warning) })
+	dialect, err := dialectOf(cmd, format)
+	if err != nil {
+		return nil, err
+	}
+	source.Records, err = document.Parse(dialect, text, prefix, func(warning string) { cliutil.Warner(cmd)(name + ": " + warning) })
 	if p, ok := errors.AsType[*problem.Problem](err); ok {
 		return nil, problem.New(p.Remedy, "%s: %s", name, p.Cause)
 	}
 	return source, err
 }
 
-// isLatin1 reports whether file can be text in ISO 8859-1, which has no byte order mark and no characters from 0x80 to 0x9f.
+// dialectOf returns the dialect of format that --dialect chooses.
+func dialectOf(cmd *cobra.Command, format document.Format) (document.Format, error) {
+	switch dialect := document.Format(cmd.Flag("dialect").Value.String()); {
+	case dialect == "":
+		return format, nil
+	case format != document.Env:
+		return "", problem.New("remove the flag", "--dialect only applies to .env files")
+	case dialect != document.EnvExpand && dialect != document.EnvLiteral:
+		return "", problem.New("use expand or literal", "unknown --dialect %q", dialect)
+	default:
+		return dialect, nil
+	}
+}
+
+// isLatin1 reports whether file can be text in ISO 8859-1, which has no byte order mark, no NUL and no characters from 0x80 to 0x9f.
 func isLatin1(file []byte) bool {
-	return !bytes.HasPrefix(file, []byte("\ufeff")) && !slices.ContainsFunc(file, func(b byte) bool { return 0x80 <= b && b <= 0x9f })
+	return !bytes.HasPrefix(file, []byte("\ufeff")) && !slices.ContainsFunc(file, func(b byte) bool { return b == 0 || (0x80 <= b && b <= 0x9f) })
 }
 
 const formatNames = "yaml, json, env or properties"
 
 // formatOf returns the format that --format names, or else the one that path indicates, or else fallback.
-// It warns if path indicates another one.
+// If path indicates another one, it warns of the flag, and rejects the fallback.
 func formatOf(cmd *cobra.Command, flag, path string, fallback document.Format) (document.Format, error) {
 	named := document.FormatOf(path)
 	format := cmp.Or(document.Format(flag), named, fallback)
@@ -129,6 +149,9 @@ func formatOf(cmd *cobra.Command, flag, path string, fallback document.Format) (
 		named = document.Format(ext[1:])
 	}
 	if format != "" && named != "" && named != format {
+		if flag == "" {
+			return "", problem.New("set --format to "+formatNames, "the name of %s indicates %s, which is not supported", path, named)
+		}
 		cliutil.Warner(cmd)(fmt.Sprintf("using the format %s for %s, although its name indicates %s; check --format", format, path, named))
 	}
 	return format, nil

@@ -8,7 +8,7 @@ import (
 )
 
 func TestKVLoad_ReadsProperties(t *testing.T) {
-	clitest.StartStrictWithACLs(t, "app/a", "app/secret/pw")
+	clitest.StartInDirWithACLs(t, "app/a", "app/secret/pw")
 	want := func(line string, status int, parts ...string) {
 		t.Helper()
 		clitest.WantParts(t, clitest.Run(t, "", strings.Fields(line)...), status, parts...)
@@ -33,9 +33,10 @@ func TestKVLoad_ReadsProperties(t *testing.T) {
 		want("kv load --format env "+name+" q/", 0, "warning")
 		want("kv render --format json q/ -o new-"+name, 0, "warning")
 	}
-	want("kv render --json q/ -o json.properties", 0, "warning")
-	want("kv render q/ -o yaml.properties", 0, "warning")
-	want("kv load --format yaml yaml.properties r/", 0) // as in the releases
+	want("kv render --json q/ -o json.properties", 1, "remove --json")
+	want("kv render q/ -o app.toml", 1, "not supported")
+	clitest.WantNoWarning(t, "kv put r/db/port 1", "kv render r/ -o r.properties")
+	wantFile(t, "r.properties", "db.port=1\n")
 
 	clitest.EditFile(t, "rules", `key_prefix "" {policy="read"} key_prefix "app/secret/" {policy="deny"}`)
 	clitest.SucceedLines(t, "acl policy put team rules", "kv render --format properties app/ -o app.properties")

@@ -19,56 +19,70 @@ import (
 // quotedInPattern matches the escaped characters and the character classes of a pattern.
 var quotedInPattern = regexp.MustCompile(`\\.|\[[^]]*]`)
 
-var fileTypePattern = regexp.MustCompile(`^\*\.\w+$`)
-
-// checkExcludes requires --allow-unmatched for an --exclude pattern that matches no file and none of the
-// records. A pattern such as *.tmp only gets a note, because it is usually a precaution.
+// checkExcludes rejects an --exclude pattern that matches nothing because it is a list, or has the wrong root.
+// Any other pattern that matches nothing is a precaution.
 func checkExcludes(cmd *cobra.Command, patterns []string, dir, prefix string, records []command.Record) error {
 	for _, pattern := range patterns {
-		if excludesAny(pattern, dir, prefix, records) {
+		isList, isPath := strings.Contains(quotedInPattern.ReplaceAllString(pattern, ""), ","), strings.Contains(strings.TrimSuffix(pattern, "/"), "/")
+		if !isList && !isPath {
 			continue
 		}
-		hazard, advice := fmt.Sprintf("--exclude %q matches no file and no key", pattern), "check its spelling"
-		switch root, rest := cutPatternRoot(pattern, dir, prefix); {
-		case strings.Contains(quotedInPattern.ReplaceAllString(pattern, ""), ","):
+		filter, names := keydir.Filter{Hidden: true, Exclude: []string{pattern}}, transferableNames(dir, prefix, records)
+		var advice string
+		switch root, rest := findPatternRoot(filter, dir, prefix, names); {
+		case slices.ContainsFunc(names, filter.Skips):
+			continue
+		case isList:
 			advice = "repeat --exclude for each pattern"
 		case root != "":
 			advice = fmt.Sprintf("patterns are relative to %q, so write %q", root, "/"+rest)
-		case fileTypePattern.MatchString(pattern):
-			fmt.Fprintln(cmd.ErrOrStderr(), "note:", hazard)
+		default:
 			continue
 		}
-		if err := needFlag(cmd, "allow-unmatched", hazard, advice); err != nil {
+		if err := needFlag(cmd, "allow-unmatched", fmt.Sprintf("--exclude %q matches no file and no key", pattern), advice); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// cutPatternRoot splits a pattern that starts with the directory or the key prefix. Otherwise root is empty.
-func cutPatternRoot(pattern, dir, prefix string) (root, rest string) {
+// findPatternRoot rewrites the pattern of filter if it starts above the top of the directory or the key prefix, or if it
+// would match one of the names from further down. Otherwise root is empty.
+func findPatternRoot(filter keydir.Filter, dir, prefix string, names []string) (root, rest string) {
+	pattern := path.Clean(filter.Exclude[0])
 	absolute, _ := filepath.Abs(dir)
-	for _, candidate := range []string{absolute, dir, prefix, "/" + prefix} {
-		candidate = path.Clean(candidate) + "/"
-		if after, ok := strings.CutPrefix(path.Clean(pattern), candidate); ok {
-			return candidate, after
+	for _, top := range []string{absolute, dir, "/" + prefix} {
+		for top = path.Clean(top) + "/"; top != ""; _, top, _ = strings.Cut(top, "/") {
+			if rest, ok := strings.CutPrefix(pattern, top); ok && top != "/" {
+				return top, rest
+			}
 		}
 	}
-	return "", pattern
+	if strings.HasPrefix(pattern, "../") {
+		return dir, strings.TrimLeft(pattern, "./")
+	}
+	if anchored := strings.HasPrefix(strings.TrimPrefix(filter.Exclude[0], "."), "/"); anchored {
+		return "", ""
+	}
+	for _, name := range names {
+		for i := range len(name) {
+			if name[i] == '/' && filter.Skips(name[i+1:]) {
+				return dir, name[:i+1] + pattern
+			}
+		}
+	}
+	return "", ""
 }
 
-// excludesAny reports whether pattern excludes one of the records, or a name under dir.
-func excludesAny(pattern, dir, prefix string, records []command.Record) bool {
-	with, without := keydir.Filter{Hidden: true, Exclude: []string{pattern}}, keydir.Filter{Hidden: true}
-	excludes := func(name string) bool { return with.Skips(name) && !without.Skips(name) }
-	// A pattern such as .git names files that are always skipped.
-	found := without.Skips(pattern) || slices.ContainsFunc(records, func(r command.Record) bool { return excludes(strings.TrimPrefix(r.Key, prefix)) })
+// transferableNames returns the names of the records and of the entries under dir, except those that are always skipped.
+func transferableNames(dir, prefix string, records []command.Record) (names []string) {
+	for _, r := range records {
+		names = append(names, strings.TrimPrefix(r.Key, prefix))
+	}
 	// The command itself reports a directory that it cannot read.
 	_ = fs.WalkDir(os.DirFS(dir), ".", func(name string, _ fs.DirEntry, _ error) error {
-		if found = found || excludes(name); found {
-			return fs.SkipAll
-		}
+		names = append(names, name)
 		return nil
 	})
-	return found
+	return slices.DeleteFunc(names, keydir.Filter{Hidden: true}.Skips)
 }

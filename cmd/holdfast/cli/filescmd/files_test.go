@@ -13,11 +13,12 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
+	"sync"
 	"testing"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
+	"github.com/holdfast-db/holdfast/command"
 )
 
 // runUntilCleanup runs a command line in the background, and checks that an interrupt stops it cleanly.
@@ -46,14 +47,14 @@ func TestKVFiles(t *testing.T) {
 		}
 	}
 	kv := func(args ...string) clitest.Result { return clitest.Run(t, "", append([]string{"kv"}, args...)...) }
-	// beforeTxn returns the address of a proxy that calls fn before it forwards the nth transaction.
-	beforeTxn := func(t *testing.T, n int32, fn func()) string {
-		proxy, seen := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: l.Config.HTTP}), new(atomic.Int32)
+	// beforeDeploy returns the address of a proxy that calls fn before it forwards a deploy.
+	beforeDeploy := func(t *testing.T, fn func()) string {
+		proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: l.Config.HTTP})
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/v1/multiplex" {
 				return
 			}
-			if r.URL.Path == "/v1/txn" && seen.Add(1) == n {
+			if strings.HasPrefix(r.URL.Path, "/v1/deploy/") {
 				fn()
 			}
 			proxy.ServeHTTP(w, r)
@@ -101,12 +102,64 @@ func TestKVFiles(t *testing.T) {
 			files[fmt.Sprintf("%03d", i)] = "v"
 		}
 		dir := clitest.DirWith(t, files)
-		kv("sync", dir, "many", "--atomic").WantResult(t, 1, "nothing was changed, because the changes need 3 transactions")
-		kv("sync", dir, "many", beforeTxn(t, 2, func() { put("many/129", "theirs") })).
-			WantResult(t, 1, "readers can see some changes before others", `129 of 131 changes were applied: another client has changed "many/129"`)
-		kv("get", "many/129").WantOutput(t, "theirs\n")
-		kv("sync", dir, "many", beforeTxn(t, 1, func() { kv("delete", "many/000") })).WantResult(t, 1, `nothing was changed: another client has changed "many/000"`)
-		kv("sync", dir, "many").WantResult(t, 0, "2 created, 1 updated, 0 deleted, 128 unchanged")
+		kv("sync", dir, "many", beforeDeploy(t, func() { put("many/129", "theirs") })).WantResult(t, 1, `nothing was changed: another client has changed "many/129"`)
+		kv("get", "--recurse", "many").WantOutput(t, "many/129:theirs\n")
+		kv("sync", dir, "many", "--atomic").WantResult(t, 0, "130 created, 1 updated, 0 deleted, 0 unchanged, in 1 transaction")
+
+		files["large"] = "small"
+		dir = clitest.DirWith(t, files)
+		kv("sync", dir, "many", beforeDeploy(t, func() { kv("delete", "many/128") })).WantResult(t, 1, `another client has changed "many/128"`)
+		kv("sync", dir, "many", "--prune", beforeDeploy(t, func() { put("many/new", "") })).WantResult(t, 1, `another client has changed "many/new"`)
+		kv("sync", dir, "many").WantResult(t, 0, "1 created, 1 updated, 0 deleted, 129 unchanged")
+	})
+
+	t.Run("keys that a deploy leaves alone may keep changing", func(t *testing.T) {
+		beats := 0
+		busy := beforeDeploy(t, func() {
+			beats++
+			put("busy/beat", fmt.Sprint(beats))
+			put(fmt.Sprint("busy/status/", beats), "")
+		})
+		kv("sync", clitest.DirWith(t, map[string]string{"a": "1"}), "busy", busy).WantResult(t, 0, "1 created")
+		clitest.Run(t, "a: 2", "kv", "load", "--format=yaml", "-", "busy", busy).WantResult(t, 0, "1 updated")
+		kv("sync", clitest.DirWith(t, map[string]string{"a": "3"}), "busy", "--prune", "--exclude=be*", "--exclude=status", busy).WantResult(t, 0, "1 updated, 0 deleted")
+
+		// A new element would become the tail of the list.
+		clitest.Run(t, "h: [1]", "kv", "load", "--format=yaml", "-", "busy").WantResult(t, 0, "2 created")
+		clitest.Run(t, "h: [2]", "kv", "load", "--format=yaml", "-", "busy", beforeDeploy(t, sync.OnceFunc(func() { put("busy/h/1", "x") }))).
+			WantResult(t, 1, `another client has changed "busy/h/1"`)
+	})
+
+	t.Run("review, apply and drift", func(t *testing.T) {
+		dir := clitest.DirWith(t, map[string]string{"a": "new"})
+		review := func(status int) string {
+			var report planReport
+			if r := kv("sync", dir, "rev", "--exclude=status", "--dry-run", "--exit-code", "--json"); r.Status != status || json.Unmarshal([]byte(r.Out), &report) != nil {
+				t.Fatalf("%+v", r)
+			}
+			return fmt.Sprint("--cas=", report.Revision)
+		}
+		put("rev/a", "old")
+		put("rev/status/1", "")
+		for _, hotFix := range []func(){func() { put("rev/switch", "on") }, func() { kv("delete", "rev/switch") }} {
+			reviewed := review(5)
+			hotFix()
+			kv("sync", dir, "rev", "--exclude=status", reviewed).WantResult(t, 1, `nothing was changed: the keys under "rev/" have changed since revision`)
+		}
+		reviewed := review(5)
+		put("elsewhere", "")
+		kv("delete", "rev/status/1")
+		kv("sync", dir, "rev", "--exclude=status", reviewed).WantResult(t, 0, "1 updated")
+		kv("sync", dir, "rev", "--exclude=status", review(0)).WantResult(t, 0, "no changes")
+		kv("sync", dir, "rev", "--exit-code").WantError(t, "--dry-run")
+	})
+
+	t.Run("a deploy beyond the limit changes nothing", func(t *testing.T) {
+		var file strings.Builder
+		for i := range command.MaxDeployKeys + 1 {
+			fmt.Fprintf(&file, "k%d=1\n", i)
+		}
+		clitest.Run(t, file.String(), "kv", "load", "--format=env", "-", "huge").WantResult(t, 1, "nothing was changed", "holdfast kv import")
 	})
 
 	t.Run("locks and hidden keys are kept", func(t *testing.T) {
@@ -125,6 +178,9 @@ func TestKVFiles(t *testing.T) {
 		kv("sync", dir, "team", "--prune", token).WantError(t, "needs to read all keys")
 		kv("pull", "team", dir, "--prune", token).WantError(t, "needs to read all keys")
 		kv("sync", dir, "team", token).WantResult(t, 0, "cannot read all keys")
+		edited := clitest.DirWith(t, map[string]string{"a": "2"})
+		kv("sync", edited, "team", token, beforeDeploy(t, func() { put("team/a", "3") })).WantResult(t, 1, `another client has changed "team/a"`)
+		kv("sync", edited, "team", token, beforeDeploy(t, func() { put("team/hidden", "") })).WantResult(t, 0, "1 updated")
 		kv("sync", clitest.DirWith(t, map[string]string{"b": "1"}), "team", token).WantResult(t, 1, "nothing was changed", "ermission")
 
 		clitest.Run(t, "{h: [1, 2, 3], m: {x: 1}}", "kv", "load", "--format=yaml", "-", "part").WantResult(t, 0, "5 created")
@@ -170,7 +226,7 @@ func TestKVFiles(t *testing.T) {
 		clitest.Eventually(t, "the files exist", func() bool {
 			return clitest.FileEquals(filepath.Join(dir, "a"), []byte("1")) && clitest.FileEquals(file, []byte("a=1\n"))
 		})
-		kv("sync", "--prune", "--force", clitest.DirWith(t, map[string]string{"b": "2"}), "live")
+		kv("sync", "--prune", "--allow=mass-delete", clitest.DirWith(t, map[string]string{"b": "2"}), "live")
 		clitest.Eventually(t, "the files are current", func() bool {
 			return clitest.FileEquals(filepath.Join(dir, "b"), []byte("2")) && clitest.FileEquals(file, []byte("b=2\n"))
 		})

@@ -35,6 +35,7 @@ type followFlags struct {
 
 	client    *client.Client // set by run
 	installer *installer     // set by run if there are hooks
+	writtenAt uint64         // the index of the last version that was stored
 	// source returns the origin of the listing that is being written, with the parts that only the target knows from o.
 	source func(o origin.Record) origin.Record
 }
@@ -49,7 +50,8 @@ func (f *followFlags) add(cmd *cobra.Command, target string) {
 	cmd.Flags().BoolVar(&f.watch, "watch", false, "keep the "+target+" current until interrupted")
 	cmd.Flags().BoolVar(&f.allowEmpty, "allow-empty", false, "update the "+target+" even if there are no keys under PREFIX")
 	cmd.Flags().Bool("force", false, "continue without the hooks that the "+target+" was installed with, and accept all effects on local files")
-	review.AddFlags(cmd, review.Released{"force": {command.EffectMassDelete, command.EffectOverwrite, command.EffectMismatch}})
+	review.AddFlags(cmd)
+	review.AcceptWith(cmd, "force", command.EffectMassDelete, command.EffectOverwrite, command.EffectMismatch)
 }
 
 // followTarget is the file or directory that a command writes keys to.
@@ -80,8 +82,6 @@ type followTarget struct {
 	pruning func([]command.Record, *command.Plan) string
 	// stopPruning makes write keep the files that have no key. It is nil if the target deletes none.
 	stopPruning func()
-	// typed is set if the target keeps the types that kv load has stored in flags.
-	typed bool
 }
 
 // fileChange is a file that would be replaced or deleted, or created if missing is set.
@@ -102,8 +102,8 @@ var errWritten = errors.New("the keys are written")
 // incompleteError means that some files could not be written. The target has already warned of each one.
 type incompleteError struct{ error }
 
-// follower is one run of kv pull or kv render.
-type follower struct {
+// fileSync is one run of kv pull or kv render.
+type fileSync struct {
 	*followFlags
 	cmd        *cobra.Command
 	target     followTarget
@@ -118,7 +118,6 @@ type follower struct {
 	layers    []*layer
 	confirmer hooks.Confirmer
 	revision  uint64          // the revision at which the layers were read
-	writtenAt uint64          // the index of the last version that was stored
 	confirmed string          // the digest of the last version that needs no further confirmation
 	noted     map[string]bool // see warnOfDroppedAttributes
 	// started is set once a version has passed the checks of access, and written once one has been stored.
@@ -145,12 +144,12 @@ func (f *followFlags) run(cmd *cobra.Command, prefixes []string, target followTa
 	}
 	defer proctree.ReapOrphans()()
 
-	r := &follower{
+	r := &fileSync{
 		followFlags: f,
 		cmd:         cmd,
 		target:      target,
 		prefix:      mergedPrefix(prefixes),
-		noted:       map[string]bool{droppedTypes: target.typed || !cliutil.Strict()},
+		noted:       map[string]bool{},
 	}
 	for _, prefix := range prefixes {
 		r.layers = append(r.layers, &layer{prefix: prefix})
@@ -193,20 +192,20 @@ func (f *followFlags) run(cmd *cobra.Command, prefixes []string, target followTa
 
 // reports tells whether the command reports its results. A single run without hooks may be an operator's copy, which
 // says nothing about the programs of the site. So may a run with --rev, unless it replaces a version that was reported.
-func (f *follower) reports() bool {
+func (f *fileSync) reports() bool {
 	if f.installer != nil {
 		return f.installer.stored.Reports
 	}
 	return f.watch && !f.bypasses && (f.target.directory || isStorable(f.target.path))
 }
 
-func (f *follower) newReporter(watching bool) *hooks.Reporter {
+func (f *fileSync) newReporter(watching bool) *hooks.Reporter {
 	path, _ := filepath.Abs(f.target.path)
 	return hooks.NewReporter(f.cmd.Context(), f.client.Report, "kv "+f.cmd.Name()+" "+path, watching)
 }
 
 // list reads each layer once.
-func (f *follower) list(ctx context.Context) (_ version, err error) {
+func (f *fileSync) list(ctx context.Context) (_ version, err error) {
 	for _, l := range f.layers {
 		if l.records, l.meta, err = f.client.List(ctx, l.prefix, f.opts...); err != nil {
 			return version{}, err
@@ -216,7 +215,7 @@ func (f *follower) list(ctx context.Context) (_ version, err error) {
 }
 
 // read passes one version to update, or with --watch all of them.
-func (f *follower) read(ctx context.Context) error {
+func (f *fileSync) read(ctx context.Context) error {
 	if f.reads.Rev > 0 {
 		v, err := f.list(ctx)
 		if err != nil {
@@ -243,9 +242,9 @@ func (f *follower) read(ctx context.Context) error {
 }
 
 // follow handles the listings of one layer until an error ends the command.
-func (f *follower) follow(ctx context.Context, l *layer) error {
+func (f *fileSync) follow(ctx context.Context, l *layer) error {
 	if f.watch && !f.reads.Stale {
-		if err := consistency.CatchUpUnderLock(ctx, f.client, l.prefix, f.cmd.ErrOrStderr()); err != nil {
+		if err := consistency.CatchUpUnderLock(ctx, f.client, l.prefix); err != nil {
 			return err
 		}
 	}
@@ -266,12 +265,13 @@ func (f *follower) follow(ctx context.Context, l *layer) error {
 }
 
 // onListing makes sure that a new listing of l is current enough, and updates the target.
-func (f *follower) onListing(ctx context.Context, l *layer, listing *client.Listing) error {
+func (f *fileSync) onListing(ctx context.Context, l *layer, listing *client.Listing) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if len(f.layers) > 1 && listing.Meta.Applied < f.revision {
 		// Another layer has overtaken this listing, unless the cluster itself was rolled back.
 		if overtaken := (hooks.Confirmer{Required: true}); overtaken.Confirm(ctx, listing.Confirm) != nil {
+			l.relisted = true
 			return client.ErrListAgain
 		}
 	}
@@ -321,7 +321,7 @@ func (f *follower) onListing(ctx context.Context, l *layer, listing *client.List
 }
 
 // needsConfirmation reports whether v changes existing files, and may have been rolled back since it was written.
-func (f *follower) needsConfirmation(v version) bool {
+func (f *fileSync) needsConfirmation(v version) bool {
 	acceptsStale := !f.watch && (f.installer == nil || f.reads.Stale)
 	if f.reads.Consistent || v.digest == f.confirmed || f.installer.hasRejected(v) || acceptsStale {
 		return false
@@ -330,7 +330,7 @@ func (f *follower) needsConfirmation(v version) bool {
 }
 
 // listAgain handles a failure that may pass without a change of the keys.
-func (f *follower) listAgain(err error) error {
+func (f *fileSync) listAgain(err error) error {
 	if !f.watch {
 		return err
 	}
@@ -343,7 +343,7 @@ func (f *follower) listAgain(err error) error {
 // update writes v to the target if the guards allow it, and reports the result.
 //
 // Once a watch has begun, a failed write is only a warning, because the next change may correct it.
-func (f *follower) update(v version) error {
+func (f *fileSync) update(v version) error {
 	if err := f.checkUnhooked(); err != nil { // Another command may have added hooks since the start.
 		return err
 	}
@@ -396,7 +396,7 @@ func (f *follower) update(v version) error {
 }
 
 // write stores v, through the hooks if there are any. The result outlasts is set if an error must not end a watch.
-func (f *follower) write(v version) (outlasts bool, err error) {
+func (f *fileSync) write(v version) (outlasts bool, err error) {
 	if f.target.prepare != nil {
 		if err := f.target.prepare(v.records); err != nil {
 			return false, f.hold(v, err)
@@ -421,7 +421,7 @@ func (f *follower) write(v version) (outlasts bool, err error) {
 }
 
 // hold reports that err, unless it is nil, keeps v from being applied. It returns err.
-func (f *follower) hold(v version, err error) error {
+func (f *fileSync) hold(v version, err error) error {
 	switch v.indexes = v.indexes.Unexcused(); {
 	case err == nil || f.cmd.Context().Err() != nil:
 	case f.installer != nil:

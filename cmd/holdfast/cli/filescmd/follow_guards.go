@@ -24,7 +24,7 @@ type lostAccessError struct{ error }
 func (e lostAccessError) Unwrap() error { return e.error }
 
 // checkAccess finds out whether ACLs or a mirror hide keys of l, which is a layer of v, and objects if that matters.
-func (f *follower) checkAccess(l *layer, v version) error {
+func (f *fileSync) checkAccess(l *layer, v version) error {
 	ctx, first := f.cmd.Context(), !l.checked
 	if first || f.target.complete || (l.meta.Filtered && !l.filtered) {
 		hidden, err := hidesKeys(f.cmd, f.conn, f.client, l.prefix, l.meta)
@@ -32,11 +32,10 @@ func (f *follower) checkAccess(l *layer, v version) error {
 			return f.listAgain(err)
 		}
 		l.partial = hidden
-		if hidden && !f.written && !f.target.complete {
-			hazard := fmt.Sprintf("the token cannot read all keys under %q, so the output may be incomplete", cmp.Or(l.prefix, "/"))
-			err = needFlag(f.cmd, "partial", hazard, "set --token to a token that can")
-		} else {
-			err = checkVisible(f.cmd, l.prefix, hidden, f.target.complete)
+		if f.target.complete {
+			err = checkVisible(f.cmd, l.prefix, hidden, true)
+		} else if hidden && !f.written {
+			err = f.needPartial(l)
 		}
 		if err != nil {
 			return f.hold(v, err)
@@ -44,45 +43,51 @@ func (f *follower) checkAccess(l *layer, v version) error {
 	}
 	l.checked, l.filtered = true, l.meta.Filtered
 	// A node does not tell a client without a token that it has filtered a response.
-	if l.filtered || !f.conn.Authenticates() {
+	if l.relisted && (l.filtered || !f.conn.Authenticates()) {
 		if err := confirmDeleted(ctx, f.client, l.previous, l.records, f.opts); errors.As(err, new(lostAccessError)) {
 			return f.listAgain(f.hold(v, err))
 		} else if err != nil {
 			return f.listAgain(err)
 		}
 	}
+	if l.filtered && f.written {
+		if err := f.needPartial(l); err != nil {
+			return f.listAgain(f.hold(v, err))
+		}
+	}
 	if copying := l.isCopying(); !l.partial && (!f.written || copying) {
-		l.gaps = consistency.FindMirrorGaps(ctx, f.conn, f.client, l.prefix, l.meta.Address)
+		l.gaps = consistency.FindMirrorGaps(ctx, f.conn, f.client, l.prefix)
 		if first {
 			consistency.WarnOfMirrorGaps(f.cmd, l.gaps, l.prefix)
 		} else if copying && !l.isCopying() {
 			return client.ErrListAgain // The listing may be older than the end of the copy.
 		}
 	}
-	l.previous = l.records
+	l.previous, l.relisted = l.records, false
 	return nil
 }
 
+// needPartial requires --partial for a layer of which ACLs hide keys.
+func (f *fileSync) needPartial(l *layer) error {
+	cause := fmt.Sprintf("the token cannot read all keys under %q, so the output may be incomplete", cmp.Or(l.prefix, "/"))
+	return needFlag(f.cmd, "partial", cause, "set --token to a token that can")
+}
+
 // checkCounts keeps a mistyped prefix, or a cluster that was rebuilt and not yet restored, from wiping the files.
-func (f *follower) checkCounts(v version) error {
-	if !f.allowEmpty && !slices.ContainsFunc(f.layers, func(l *layer) bool { return l.count() > 0 }) {
-		return problem.New("check the prefix, or add --allow-empty", "nothing was written, because there are no keys under %q", cmp.Or(f.prefix, "/"))
-	}
+func (f *fileSync) checkCounts(v version) error {
 	if f.allowEmpty {
 		return nil
 	}
+	if !slices.ContainsFunc(f.layers, func(l *layer) bool { return l.count() > 0 }) {
+		return problem.New("check the prefix, or add --allow-empty", "nothing was written, because there are no keys under %q", cmp.Or(f.prefix, "/"))
+	}
 	for _, i := range f.emptyLayers() {
-		if f.emptiedByRollback(i) {
-			continue
-		}
 		if err := f.checkEmptyLayer(i, v); err != nil {
 			return err
 		}
 	}
 	return nil
 }
-
-const droppedTypes = "note: the output lacks the types of %s; holdfast kv render keeps them in YAML and JSON\n"
 
 // warnOfDroppedAttributes names the written keys that have more than a value. It prints each message once, and adds it to reported.
 func warnOfDroppedAttributes(cmd *cobra.Command, o origin.Record, records []command.Record, reported map[string]bool) {
@@ -102,7 +107,6 @@ func warnOfDroppedAttributes(cmd *cobra.Command, o origin.Record, records []comm
 		func(r command.Record) bool { return r.TTL != 0 || cliutil.IsClientFlags(r.Flags) })
 	report("warning: %s may end with a session, but keys that are created from the output are permanent\n",
 		func(r command.Record) bool { return r.Session != "" })
-	report(droppedTypes, func(r command.Record) bool { return r.Flags != 0 && !cliutil.IsClientFlags(r.Flags) })
 }
 
 // confirmDeleted returns an error unless the keys that are in before but not in now have been deleted.
@@ -119,7 +123,7 @@ func confirmDeleted(ctx context.Context, c *client.Client, before, now []command
 		switch _, _, err := c.Get(ctx, r.Key, opts...); {
 		case errors.Is(err, command.ErrKeyNotFound):
 		case errors.Is(err, command.ErrForbidden):
-			return lostAccessError{problem.New("restore that right, or restart the command to continue without the key",
+			return lostAccessError{problem.New("restore that right, or restart the command with --partial to continue without the key",
 				"the files are not updated, because the token can no longer read %q", r.Key)}
 		case err != nil:
 			return fmt.Errorf("the files are not updated until the deletion of %q is confirmed: %w", r.Key, err)

@@ -42,7 +42,7 @@ func TestKVFiles_Guards(t *testing.T) {
 		}
 		dir, file := t.TempDir(), filepath.Join(t.TempDir(), "w.env")
 		warnings := []*warningFlag{{text: `"w/b"`}, {text: `"w/b"`}}
-		for i, args := range [][]string{{"kv", "pull", "--watch", token, "w", dir}, {"kv", "render", "--watch", token, "-o", file, "w"}} {
+		for i, args := range [][]string{{"kv", "pull", "--watch", "--partial", token, "w", dir}, {"kv", "render", "--watch", "--partial", token, "-o", file, "w"}} {
 			done := make(chan int)
 			go func() {
 				done <- clitest.Execute(t.Context(), args, strings.NewReader(""), io.Discard, warnings[i], nil)
@@ -61,10 +61,24 @@ func TestKVFiles_Guards(t *testing.T) {
 		if !hold("1") {
 			t.Fatal("the files were changed")
 		}
-		clitest.Run(t, all, "acl", "policy", "put", "w", "-")
+		clitest.Run(t, all, "acl", "policy", "put", "w", "-", "--allow=expose")
 		clitest.Eventually(t, "the files are current", func() bool { return hold("2") })
 		run("kv delete w/b")
 		clitest.Eventually(t, "a real delete is followed", func() bool { return clitest.FileEquals(file, []byte("a=2\n")) })
+	})
+
+	t.Run("a watch holds its file once it becomes incomplete", func(t *testing.T) {
+		clitest.Run(t, `key_prefix "n/" { policy = "read" } key "n/secret" { policy = "deny" }`, "acl", "policy", "put", "n", "-")
+		token := "--token=" + clitest.TokenFrom(t, "acl", "token", "create", "--policy=n").SecretID
+		run("kv put n/a 1")
+		file := filepath.Join(t.TempDir(), "n.env")
+		p := clitest.StartProcess(t, "kv", "render", "--watch", token, "-o", file, "n")
+		clitest.Eventually(t, "the file exists", func() bool { return clitest.FileEquals(file, []byte("a=1\n")) })
+		clitest.Run(t, "a=2\nsecret=2\n", "kv", "load", "--format=env", "-", "n")
+		p.Await("--partial")
+		wantFile(t, file, "a=1\n")
+		run("kv delete n/secret")
+		clitest.Eventually(t, "the file is current", func() bool { return clitest.FileEquals(file, []byte("a=2\n")) })
 	})
 
 	t.Run("env names and values suit a shell", func(t *testing.T) {
@@ -77,7 +91,7 @@ func TestKVFiles_Guards(t *testing.T) {
 	t.Run("a TTL is a difference", func(t *testing.T) {
 		run("kv put --ttl=1h ttl/a 1")
 		dir := clitest.DirWith(t, map[string]string{"a": "1"})
-		run("kv sync --diff", dir, "ttl").WantResult(t, 0, "TTL 1h0m0s -> none", "1 updated")
+		run("kv sync --diff --allow lifetime", dir, "ttl").WantResult(t, 0, "TTL 1h0m0s -> none", "1 updated")
 		run("kv sync", dir, "ttl").WantResult(t, 0, "no changes")
 	})
 
@@ -90,7 +104,7 @@ func TestKVFiles_Guards(t *testing.T) {
 		run("kv put top 1")
 		run("kv tree /").WantResult(t, 0, "top")
 		run("acl token create --write-prefix app/ --read-prefix app/sub/").WantResult(t, 0, `cannot write under "app/sub/"`)
-		run("acl token create --read-prefix app/*").WantResult(t, 0, "not a wildcard")
+		run("acl token create --read-prefix app/*").WantResult(t, 1, "not a wildcard")
 		run("acl token create --read-prefix /").WantError(t, `key_prefix ""`)
 		run("kv sync --dry-run", clitest.DirWith(t, map[string]string{"a": strings.Repeat("x", 524289)}), "big").WantResult(t, 0, "524289 bytes")
 	})

@@ -23,27 +23,7 @@ const hooksHelp = `--check tests a new version before it is installed. If --relo
 afterwards, the last good version is restored. With one of these hooks or with
 --watch, the command reports the result to the cluster.`
 
-// installState is saved before each step, so that a command that was killed can continue without the cluster.
-type installState struct {
-	// Step is the stored place of History.Step.
-	Step loop.Step
-	// History is the loop's state as of the last save. The saved files of each version turn the target into that version.
-	History loop.State[savedFiles]
-	// Undo holds the files that undo an unfinished write.
-	Undo savedFiles
-	// Known lets the next command delete the files whose keys have disappeared in the meantime.
-	Known keydir.Hashes
-	// Former lets it give a file whose key returns the permissions that it had.
-	Former keydir.Former
-	// Copy is a whole copy of the current version, in case the target is emptied or another command replaces it.
-	Copy savedFiles
-	// Reports is set once a command without --rev has used the target.
-	Reports bool
-	// Checks, Reloads and Monitors are set if the last command had --check, --reload and --health.
-	Checks, Reloads, Monitors bool
-}
-
-// installer connects a follower to the delivery loop, and is the loop's target.
+// installer connects a fileSync to the delivery loop, and is the loop's target.
 type installer struct {
 	loop.Driver[savedFiles] // its lock guards the fields below
 	hooks                   *hooks.Hooks
@@ -51,6 +31,9 @@ type installer struct {
 	store                   *hooks.State
 	locator                 stateLocator
 	stored                  installState
+	// onDisk is stored as of the last save, and lastRead the last result of readCopy.
+	onDisk   installState
+	lastRead savedFiles
 
 	// digest, plan and write belong to the offered version.
 	digest string
@@ -58,12 +41,12 @@ type installer struct {
 	write  func() error
 	// searched identifies the last version for which dropRolledBack has succeeded.
 	searched loop.Indexes
-	// retrying is set if the follower has seen that a retry is due, and so has had it confirmed.
+	// retrying is set if the fileSync has seen that a retry is due, and so has had it confirmed.
 	retrying bool
 }
 
 // openInstaller locks and reads the state of the target. If it succeeds, the caller must close f.installer.
-func (f *follower) openInstaller() error {
+func (f *fileSync) openInstaller() error {
 	token, err := f.conn.Secret()
 	if err != nil {
 		return err
@@ -78,7 +61,7 @@ func (f *follower) openInstaller() error {
 	if n.store, err = hooks.OpenState(parent, n.locator.identity, &n.stored); err != nil {
 		return err
 	}
-	n.State = n.stored.History
+	n.onDisk, n.State = n.stored.snapshot(), n.stored.History
 	n.State.Step = n.stored.Step
 	if err := n.adoptHooks(force); err != nil {
 		n.close()
@@ -110,12 +93,17 @@ func (t followTarget) root() string {
 
 func (n *installer) close() {
 	n.Close()
+	_ = os.RemoveAll(n.stagingDir())
 	n.store.Close()
 }
 
 // attemptID identifies a version together with the hooks that test it. It changes if the keys are written again.
 func (n *installer) attemptID(v version) string {
-	return fmt.Sprintf("%s %d %s", v.digest, origin.NewestRevision(v.records), n.hooks.Fingerprint())
+	newest := uint64(1)
+	for _, r := range v.records {
+		newest = max(newest, r.ModifyRevision)
+	}
+	return fmt.Sprintf("%s %d %s", v.digest, newest, n.hooks.Fingerprint())
 }
 
 // allowRetry lets the next apply try v again if that is due, and reports whether it has. The installer may be nil.
@@ -188,7 +176,7 @@ func (n *installer) inheritFiles(source origin.Record) {
 func (n *installer) resume(ctx context.Context, reporter *hooks.Reporter) {
 	n.Lock()
 	defer n.Unlock()
-	_ = os.RemoveAll(n.stagingDir()) // The next check fails if this does.
+	_ = os.RemoveAll(n.stagingDir()) // A killed command has left it.
 	n.Reporter = reporter
 	_ = n.Handle(ctx, fileEvent{Kind: loop.Started}) // The first apply returns a failure that lasts.
 }

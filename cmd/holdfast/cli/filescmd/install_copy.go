@@ -5,7 +5,6 @@ import (
 	"maps"
 	"path/filepath"
 
-	"github.com/holdfast-db/holdfast/feature/delivery/keydir"
 	"github.com/holdfast-db/holdfast/feature/delivery/origin"
 )
 
@@ -13,15 +12,16 @@ import (
 
 // readCopy returns the files of the version that plan has written, or nil if they cannot be read.
 func (n *installer) readCopy(plan filePlan) savedFiles {
-	plan.names = append([]string{".", keydir.OriginFile}, plan.all...)
+	plan.names = append([]string{"."}, plan.all...)
 	if !n.target.directory {
 		plan.names = []string{filepath.Base(realPath(n.target.path))}
 	}
 	files := savedFiles{}
-	if err := files.add(n.target.root(), plan); err != nil {
+	if err := files.add(n.target.root(), plan, n.lastRead); err != nil {
 		n.Warn(err)
 		return nil
 	}
+	n.lastRead = files
 	return files
 }
 
@@ -38,7 +38,7 @@ func (n *installer) renewCopy(plan filePlan) {
 func (s savedFiles) values() map[string][]byte {
 	values := map[string][]byte{}
 	for name, file := range s {
-		if file.Exists && !file.Mode.IsDir() && name != keydir.OriginFile {
+		if file.Exists && !file.Mode.IsDir() {
 			values[name] = file.Contents
 		}
 	}
@@ -70,8 +70,8 @@ func (s savedFiles) recreated() savedFiles {
 }
 
 // undoOfUntested returns the entries that undo the changes that dir has had since the whole copy s was made.
-// It counts an additional file as a change only if a pull has written it, and plan has a key for it.
-func (s savedFiles) undoOfUntested(dir string, plan filePlan) savedFiles {
+// It counts an additional file as a change only if a pull has written it, and plan has a key for it. See add for last.
+func (s savedFiles) undoOfUntested(dir string, plan filePlan, last savedFiles) savedFiles {
 	if len(s) == 0 {
 		return nil
 	}
@@ -82,18 +82,16 @@ func (s savedFiles) undoOfUntested(dir string, plan filePlan) savedFiles {
 		}
 	}
 	for name, good := range s {
-		if !good.Exists || name == keydir.OriginFile {
+		if !good.Exists {
 			continue
 		}
-		var now savedFile
+		now := last[name]
 		if now.read(filepath.Join(dir, name)) != nil || !now.Exists || now.Mode.Type() != good.Mode.Type() || !bytes.Equal(now.Contents, good.Contents) {
 			undo[name] = good
 		}
 	}
-	for _, name := range []string{".", keydir.OriginFile} { // The origin must describe the restored files.
-		if good, saved := s[name]; saved && len(undo) > 0 {
-			undo[name] = good
-		}
+	if good, saved := s["."]; saved && len(undo) > 0 { // The origin must describe the restored files.
+		undo["."] = good
 	}
 	return undo
 }

@@ -3,7 +3,9 @@ package filescmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 
@@ -27,11 +29,11 @@ func (n *installer) Check(ctx context.Context) error {
 		return fmt.Errorf("nothing was changed, because %w", err)
 	}
 	undo := savedFiles{}
-	if err := undo.add(n.target.root(), n.plan); err != nil {
+	if err := undo.add(n.target.root(), n.plan, nil); err != nil {
 		return err
 	}
 	if len(undo) > 0 && n.isNew() && n.target.populated() {
-		undo = undo.overlaid(n.stored.Copy.undoOfUntested(n.target.root(), n.plan))
+		undo = undo.overlaid(n.stored.Copy.undoOfUntested(n.target.root(), n.plan, n.lastRead))
 	}
 	n.stored.Undo = undo
 	return nil
@@ -42,11 +44,13 @@ func (n *installer) checkStaged(ctx context.Context) error {
 	if !n.hooks.HasCheck() {
 		return nil
 	}
-	defer func() { _ = os.RemoveAll(n.stagingDir()) }()
+	if !n.target.directory { // The copy of a directory stays, so that the next version needs only its changes.
+		defer func() { _ = os.RemoveAll(n.stagingDir()) }()
+	}
 	path, _ := filepath.Abs(n.target.path)
 	staged := filepath.Join(n.stagingDir(), filepath.Base(path))
 	err := os.Mkdir(n.stagingDir(), 0o700)
-	if err == nil {
+	if err == nil || errors.Is(err, fs.ErrExist) {
 		err = n.plan.stage(staged)
 	}
 	if err != nil {
@@ -114,5 +118,11 @@ func (n *installer) Save() error {
 	}
 	n.locator.setParent(filepath.Dir(n.store.Dir)) // The target may be new.
 	n.stored.Step, n.stored.History = n.State.Step, n.State
-	return n.store.Save(n.stored)
+	if !n.store.Append(n.stored.since(n.onDisk)) {
+		if err := n.store.Save(n.stored); err != nil {
+			return err
+		}
+	}
+	n.onDisk = n.stored.snapshot()
+	return nil
 }

@@ -157,6 +157,18 @@ func TestKVPull_WatchReportsWithoutHooks(t *testing.T) {
 	s.AwaitReport("app/", s.Put("app/v/x", "1"), "cannot update v")
 }
 
+func TestKVPull_WatchRefillsAnEmptiedDirectoryAtTheNextChange(t *testing.T) {
+	s, work := clitest.StartSite(t)
+	index := s.Put("app/old", "1")
+	runUntilCleanup(t, "kv", "pull", "--watch", "app/", work+"/conf")
+	s.AwaitReport("app/", index, "")
+	must(t, os.Remove(work+"/conf/old"))
+	s.AwaitReport("app/", s.Put("app/new", "2"), "")
+	if !clitest.FileEquals(work+"/conf/old", []byte("1")) {
+		t.Error("the watch has reported a version whose unchanged key has no file")
+	}
+}
+
 func TestHookFlags_AreRejectedWhereTheyCannotWork(t *testing.T) {
 	clitest.ServeFixed(t, 400, nil, `{"error":"bad_request","message":"refused"}`)
 	t.Chdir(t.TempDir())
@@ -232,16 +244,13 @@ func TestKVPull_RefillsAnEmptiedTargetWithTheGoodVersion(t *testing.T) {
 
 func TestKVRender_TellsALostLayerFromAnUnusedOne(t *testing.T) {
 	clitest.NeedExtendedAttributes(t)
-	for _, strict := range []string{"0", "1"} {
-		_, work := clitest.StartSite(t)
-		t.Setenv("HOLDFAST_STRICT", strict)
-		render := "kv render base/ own/ --check=true -o " + work + "/app.env"
-		clitest.SucceedLines(t, "kv put base/a 1", render, "kv put base/a 2", render, "kv put own/a 3", render, "kv delete own/a")
-		clitest.WantLine(t, render, 1, `no keys under "own/"`)
-		must(t, os.WriteFile(work+"/unknown.env", []byte("a=3\n"), 0o600))
-		clitest.WantLine(t, "kv render base/ own/ -o "+work+"/unknown.env", 1, `no keys under "own/"`)
-		clitest.SucceedLines(t, render+" --allow-empty", "kv put base/a 4", render)
-	}
+	_, work := clitest.StartSite(t)
+	render := "kv render base/ own/ --check=true -o " + work + "/app.env"
+	clitest.WantNoWarning(t, "kv put base/a 1", render, "kv put base/a 2", render, "kv put own/a 3", render, "kv delete own/a")
+	clitest.WantLine(t, render, 1, `no keys under "own/"`)
+	must(t, os.WriteFile(work+"/unknown.env", []byte("a=3\n"), 0o600))
+	clitest.WantNoWarning(t, "kv render base/ own/ -o "+work+"/unknown.env", "kv render base/ own/")
+	clitest.SucceedLines(t, render+" --allow-empty", "kv put base/a 4", render)
 }
 
 func TestKVPull_NeverGoesBackToARolledBackVersion(t *testing.T) {
@@ -279,7 +288,6 @@ func wantFile(t *testing.T, path, want string) {
 func TestKVRender_AppliesARollbackThatEmptiesALayer(t *testing.T) {
 	clitest.NeedExtendedAttributes(t)
 	_, work := clitest.StartSite(t)
-	t.Setenv("HOLDFAST_STRICT", "1")
 	render := "kv render base/ own/ -o " + work + "/app.env"
 	clitest.SucceedLines(t, "kv put base/a 1", "kv put own/a 2", render)
 	clitest.Succeed(t, "kv", "delete", "own/a", "--reason=rollback of rollout r")
@@ -326,7 +334,6 @@ func TestKVPull_PrefersARolledBackVersionToHavingNoneThatWorks(t *testing.T) {
 
 func TestKVPull_NoticesARunWithoutTheHooks(t *testing.T) {
 	s, work := clitest.StartSite(t)
-	t.Setenv("HOLDFAST_STRICT", "1")
 	s.Put("app/v", "1")
 	clitest.Succeed(t, pullWithHooks(work)...)
 	s.Put("app/v", "reload")

@@ -3,7 +3,6 @@ package filescmd
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -22,6 +21,10 @@ type layer struct {
 	records []command.Record
 	meta    client.Meta
 	held    int // the result of count when the target was last written
+	// readAt is the revision at which readLayers has read records, or 0 if that has failed.
+	readAt uint64
+	// relisted is set if a key of previous may be missing from records because of the token's rights.
+	relisted bool
 
 	// checkAccess maintains the remaining fields.
 	checked, filtered, partial bool
@@ -53,51 +56,57 @@ type version struct {
 func mergedPrefix(prefixes []string) string { return strings.Join(prefixes, "+") }
 
 // readLayers takes the listing of one layer, and reads the others at its revision.
-func (f *follower) readLayers(ctx context.Context, listed *layer, listing *client.Listing) (_ version, err error) {
+func (f *fileSync) readLayers(ctx context.Context, listed *layer, listing *client.Listing) (_ version, err error) {
+	revision := listing.Meta.Applied
+	listed.records, listed.meta, listed.readAt = listing.Records, listing.Meta, revision
+	listed.relisted = listed.relisted || !listing.Incremental
 	for _, l := range f.layers {
-		if l == listed {
-			l.records, l.meta = listing.Records, listing.Meta
-		} else if l.records, l.meta, err = f.client.List(ctx, l.prefix, client.AtRevision(listing.Meta.Applied, 0)); err != nil {
-			return version{}, err
+		if l != listed && (!listing.Incremental || !f.isUnchanged(ctx, l, revision)) {
+			l.relisted, l.readAt = true, 0
+			if l.records, l.meta, err = f.client.List(ctx, l.prefix, client.AtRevision(revision, 0)); err != nil {
+				return version{}, err
+			}
 		}
+		l.readAt = revision
 	}
-	f.revision = listing.Meta.Applied
+	f.revision = revision
 	return f.merge(), nil
 }
 
+// isUnchanged reports whether the records of l are known to be its keys at revision. The layer's own
+// listings show a change of the token's rights.
+func (f *fileSync) isUnchanged(ctx context.Context, l *layer, revision uint64) bool {
+	_, now, err := f.client.Keys(ctx, l.prefix, "", client.Stale(), client.Limit(1))
+	return err == nil && now.ClusterID() == l.meta.ClusterID() && now.Index <= min(l.readAt, revision) && now.Applied >= max(l.readAt, revision)
+}
+
 // merge returns the version that the layers hold.
-func (f *follower) merge() version {
+func (f *fileSync) merge() version {
 	v := version{meta: f.layers[0].meta, indexes: loop.Indexes{}}
+	var layers []document.Layer
 	for _, l := range f.layers {
 		v.indexes[l.prefix] = l.meta.Index
 		v.meta.Index, v.meta.Filtered = max(v.meta.Index, l.meta.Index), v.meta.Filtered || l.meta.Filtered
 		v.layers = append(v.layers, hooks.LayerDigest(slices.Values(l.records)))
-		v.records = l.overlay(v.records, f.prefix)
+		layers = append(layers, document.Layer{Prefix: l.prefix, Records: l.records})
 	}
+	if len(layers) == 1 {
+		v.records, v.digest = layers[0].Records, v.layers[0]
+		return v
+	}
+	for _, l := range document.Merge(layers) {
+		for _, r := range l.Records {
+			r.Key = f.prefix + strings.TrimPrefix(r.Key, l.Prefix)
+			v.records = append(v.records, r)
+		}
+	}
+	slices.SortFunc(v.records, func(a, b command.Record) int { return strings.Compare(a.Key, b.Key) })
 	v.digest = hooks.LayerDigest(slices.Values(v.records))
 	return v
 }
 
-// overlay moves the keys of l to prefix, and puts them over base as kv load would: maps are merged, and lists replaced.
-func (l *layer) overlay(base []command.Record, prefix string) []command.Record {
-	records := slices.Clone(l.records)
-	for i, r := range records {
-		records[i].Key = prefix + strings.TrimPrefix(r.Key, l.prefix)
-	}
-	if len(base) == 0 {
-		return records
-	}
-	superseded := document.Superseded(records, base, prefix)
-	for _, r := range records {
-		superseded[r.Key] = true
-	}
-	records = append(records, slices.DeleteFunc(base, func(r command.Record) bool { return superseded[r.Key] })...)
-	slices.SortFunc(records, func(a, b command.Record) int { return strings.Compare(a.Key, b.Key) })
-	return records
-}
-
 // emptyLayers returns the value of origin.Record.EmptyLayers.
-func (f *follower) emptyLayers() (empty []int) {
+func (f *fileSync) emptyLayers() (empty []int) {
 	for i, l := range f.layers {
 		if len(f.layers) > 1 && l.count() == 0 {
 			empty = append(empty, i)
@@ -106,32 +115,17 @@ func (f *follower) emptyLayers() (empty []int) {
 	return empty
 }
 
-// checkEmptyLayer keeps the loss of layer i from leaving a file with only the defaults.
-func (f *follower) checkEmptyLayer(i int, v version) error {
-	l := f.layers[i]
-	hazard := fmt.Sprintf("there are no keys under %q", l.prefix)
-	switch populated := f.target.populated(); {
-	case f.wasEmpty(i):
-	case l.held == 0 && !isStorable(f.target.path): // A stream may well replace a file.
-		return needFlag(f.cmd, "allow-empty", hazard, "check the prefix")
-	case populated && len(f.target.changes(v.records)) > 0, !populated && l.held > 0:
-		return problem.New("check the prefix, or add --allow-empty", "nothing was written, because %s", hazard)
-	default:
-		fmt.Fprintf(f.cmd.ErrOrStderr(), "warning: %s, so that layer has no effect\n", hazard)
+// checkEmptyLayer keeps the loss of layer i from leaving a file with only the defaults. The layer may be empty
+// if it gave no keys to the existing file, or if a rollout has taken them back.
+func (f *fileSync) checkEmptyLayer(i int, v version) error {
+	l, last := f.layers[i], replacedDocument(f.target.path)
+	hadKeys := l.held > 0
+	if last.Prefix == f.prefix {
+		hadKeys = !slices.Contains(last.EmptyLayers, i)
 	}
-	return nil
-}
-
-// wasEmpty reports whether layer i is known to have given no keys to the existing file.
-func (f *follower) wasEmpty(i int) bool {
-	if last := replacedDocument(f.target.path); last.Prefix == f.prefix && last.Digest != "" && !last.edited() {
-		return slices.Contains(last.EmptyLayers, i)
+	if !hadKeys || (f.target.populated() && len(f.target.changes(v.records)) == 0) ||
+		hooks.EndsInRollback(f.cmd.Context(), f.client, l.prefix, cmp.Or(f.writtenAt, last.Revision), l.meta.Index) {
+		return nil
 	}
-	return f.written && f.layers[i].held == 0
-}
-
-// emptiedByRollback reports whether a rollout has taken back the keys that the empty layer i gave to the existing file.
-func (f *follower) emptiedByRollback(i int) bool {
-	l, since := f.layers[i], cmp.Or(f.writtenAt, replacedDocument(f.target.path).Revision)
-	return !f.wasEmpty(i) && hooks.EndsInRollback(f.cmd.Context(), f.client, l.prefix, since, l.meta.Index)
+	return problem.New("check the prefix, or add --allow-empty", "nothing was written, because there are no keys under %q any more", l.prefix)
 }

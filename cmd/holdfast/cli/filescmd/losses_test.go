@@ -5,47 +5,41 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"strings"
 	"testing"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 )
 
-func TestExclusions_MustMatchSomething(t *testing.T) {
-	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a", "app/secret", "k/local")
-	source := os.Getenv("HOLDFAST_HTTP_ADDR")
-	t.Chdir(clitest.DirWith(t, map[string]string{"c/a": "1"}))
-	clitest.Succeed(t, "kv", "export", "-o", "file")
-	for _, line := range []string{
-		"send app/ --to here/x/ --except app/secrte",
-		"send app/ --to here/w/ --except app/a,secret",
-		"send app/ --file file --to here/x/ --except app/secrte",
-		"compare here/app/ here/x/ --repair a-to-b --yes --except app/secrte",
-		"kv pull app/ d --exclude /app/secret",
-		"kv sync c k/ --exclude locl",
+func TestExclude_RejectsOnlyListsAndWrongRoots(t *testing.T) {
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "team/app/a", "team/app/secret")
+	dir := clitest.DirWith(t, map[string]string{"repo/c/a": "1", "repo/c/secret": "1", "repo/c/env/db/key": "1", "repo/c/x,y": "1"})
+	t.Chdir(dir)
+	for _, pattern := range []string{
+		"secret,a", ".env,secret", "{secret,a}", "repo/c/secret", "./repo/c/secret", "c/secret", "../c/secret", dir + "/repo/c/secret",
+		"team/app/secret", "/team/app/secret", "app/secret", "db/key",
 	} {
-		clitest.WantGuarded(t, line, "matches no")
-		clitest.WantNoWarning(t, line+" --allow-unmatched")
+		line := "kv sync repo/c team/app/ --exclude " + pattern
+		clitest.WantLine(t, line, 1, "matches no")
+		clitest.WantLine(t, line+" --allow-unmatched --dry-run", 0, "dry run")
 	}
-	clitest.WantNoWarning(t, "kv sync c k/ --exclude local --exclude *.tmp", "send app/ --to here/k/ --except app/local --except app/a",
-		"send app/ --file file --to here/y/ --except app/secret")
-	clitest.StartNodeWithKeys(t, clitest.NewNode(t))
-	clitest.WantLine(t, "mirror app/ --except app/secrte --from "+source, 1, "matches no")
-	clitest.WantNoWarning(t, "mirror app/ --except app/secret --from "+source)
+	clitest.WantLine(t, "kv pull team/app/ d --exclude app/secret", 1, `write "/secret"`)
+	for _, pattern := range []string{"secret", "/secret", "env/db", "x,y", "secrets", "secrets/", "*.tmp", "build/*", "/db/key", "docs/drafts", ".git"} {
+		clitest.WantNoWarning(t, "kv sync repo/c new/ --exclude "+pattern, "kv pull new/ d --exclude "+pattern)
+	}
 }
 
 func TestRepair_GuardsAnUnrelatedOrTruncatedSource(t *testing.T) {
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a", "app/b", "app/c", "db/x", "web/x", "dns/x")
 	t.Chdir(t.TempDir())
-	clitest.WantGuarded(t, "send app/ --to here/db/ --mode repair --yes", "mass-delete")
-	clitest.WantGuarded(t, "compare here/web/ here/app/ --repair b-to-a --yes", "mass-delete")
-	clitest.WantLine(t, "send app/ --to here/dns/ --mode repair --yes --force", 0, "deleted   dns/x")
+	clitest.WantLine(t, "copy send app/ --to here/db/ --mode repair --yes", 1, "mass-delete")
+	clitest.SucceedLines(t, "copy send app/ --to here/db/ --mode repair --yes --allow mass-delete")
+	clitest.WantLine(t, "copy compare here/web/ here/app/ --repair b-to-a --yes", 1, "mass-delete")
+	clitest.WantLine(t, "copy send app/ --to here/dns/ --mode repair --yes --allow mass-delete", 0, "deleted   dns/x")
 	lines := strings.SplitAfter(clitest.Succeed(t, "kv", "export", "app/", "--format", "ndjson").Out, "\n")
 	t.Chdir(clitest.DirWith(t, map[string]string{"cut": lines[0] + lines[1]}))
-	clitest.WantGuarded(t, "compare cut here --prefix app/ --repair a-to-b --yes", "truncated")
-	clitest.WantNoWarning(t, "send app/ --to here/db/ --mode repair --yes", "send app/ --to here/new/ --mode repair --yes")
+	clitest.WantLine(t, "copy compare cut here --prefix app/ --repair a-to-b --yes", 1, "truncated")
+	clitest.WantNoWarning(t, "copy send app/ --to here/db/ --mode repair --yes", "copy send app/ --to here/new/ --mode repair --yes")
 }
 
 func TestPrune_SaysHowToUndoIt(t *testing.T) {
@@ -60,8 +54,8 @@ func TestOutput_GuardsTheWrongPrefix(t *testing.T) {
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a", "apple/a")
 	t.Chdir(t.TempDir())
 	clitest.WantNoWarning(t, "kv export app/ -o f", "kv export app/ -o f", "kv export -o f", "snapshot save s")
-	clitest.WantGuarded(t, "kv export apple/ -o f", "mismatch")
-	clitest.WantNoWarning(t, "kv export app/ -o f --force", "restore --from s --prefix app -o all --all", "restore --from s --prefix apple -o one")
+	clitest.WantLine(t, "kv export apple/ -o f", 1, "mismatch")
+	clitest.WantNoWarning(t, "kv export app/ -o f --allow mismatch", "restore --from s --prefix app -o all --all", "restore --from s --prefix apple -o one")
 }
 
 func TestWrites_GuardAttributesAndLocks(t *testing.T) {
@@ -74,19 +68,19 @@ func TestWrites_GuardAttributesAndLocks(t *testing.T) {
 		"own":   fmt.Sprintf(`[{"KV":{"Verb":"check-session","Key":"d/k","Session":%q}},{"KV":{"Verb":"delete","Key":"d/k"}}]`, session),
 		"large": strings.Repeat(`{"key":"other"}`, 11_000) + `{"key":"ttl/k"}`,
 	}))
-	for _, line := range []string{"txn set", "kv sync dir ttl", "kv import large --allow-foreign"} {
-		clitest.WantNoWarning(t, "kv put ttl/k 1 --ttl 1h --force", "kv put ttl/k 1 --ttl 2h")
-		clitest.WantGuarded(t, line, "no longer expire")
-		clitest.WantNoWarning(t, "kv put ttl/k 1 --ttl 1h --force", line+" --force")
+	for _, line := range []string{"txn set", "kv sync dir ttl", "kv import large --allow mismatch"} {
+		clitest.WantNoWarning(t, "kv put ttl/k 1 --ttl 2h")
+		clitest.WantLine(t, line, 1, "no longer expire")
+		clitest.WantNoWarning(t, "kv put ttl/k 1 --ttl 1h", line+" --allow lifetime")
 	}
 	for _, key := range []string{"a/k", "b/k", "c/k", "d/k", "e/k"} {
 		l.Request("PUT", "/v1/kv/"+key+"?acquire="+session, "1")
 	}
 	for _, line := range []string{"txn delete", "txn tree", "kv delete --recurse --yes c/"} {
-		clitest.WantGuarded(t, line, "a session holds")
+		clitest.WantLine(t, line, 1, "a session holds")
 	}
-	clitest.WantNoWarning(t, "txn own", "kv delete --recurse --yes --force e/")
-	clitest.WantGuarded(t, "txn index", "ignores its Index")
+	clitest.WantNoWarning(t, "txn own", "kv delete --recurse --yes --allow break-lock e/")
+	clitest.WantLine(t, "txn index", 1, "ignores its Index")
 }
 
 func TestCopies_LeaveOutKeysThatEndWithTheirSession(t *testing.T) {
@@ -99,8 +93,8 @@ func TestCopies_LeaveOutKeysThatEndWithTheirSession(t *testing.T) {
 	clitest.Succeed(t, "kv", "export", "-o", "export")
 	clitest.Succeed(t, "snapshot", "save", "snapshot")
 	for i, line := range []string{
-		"kv cp --recurse app/ %d/app/", "send app/ --to here/%d/app/", "kv import export --prefix %d/", "export app/ --once --mode repair --to here/%d/app/",
-		"send app/ --file export --to here/%d/app/", "send app/ --file snapshot --to here/%d/app/",
+		"kv cp --recurse app/ %d/app/", "copy send app/ --to here/%d/app/", "kv import export --prefix %d/", "migrate to here/%d/app/ app/ --once --mode repair",
+		"copy send app/ --file export --to here/%d/app/", "copy send app/ --file snapshot --to here/%d/app/",
 	} {
 		clitest.WantLine(t, fmt.Sprintf(line, i), 0, "session")
 		clitest.Run(t, "", "kv", "list", fmt.Sprint(i, "/")).WantOutput(t, fmt.Sprintf("%d/app/a\n%[1]d/app/lock\n", i))
@@ -119,6 +113,8 @@ func TestKV_NamesWhatASiteLacks(t *testing.T) {
 		switch {
 		case r.Method == http.MethodPut:
 			_, _ = io.WriteString(w, "true")
+		case r.URL.Query().Has("count"):
+			_, _ = io.WriteString(w, `{"Keys":1}`)
 		case r.URL.Query().Has("keys"):
 			_, _ = io.WriteString(w, `["a"]`)
 		default:
@@ -127,7 +123,6 @@ func TestKV_NamesWhatASiteLacks(t *testing.T) {
 	}))
 	defer node.Close()
 	t.Setenv("HOLDFAST_HTTP_ADDR", node.URL)
-	t.Setenv(cliutil.StrictVariable, "1")
 	clitest.WantOnStderr(t, 0, "out of date", "kv", "get", "a")
 	clitest.WantOnStderr(t, 0, "out of date", "kv", "list")
 	clitest.WantNoWarning(t, "kv get a --stale")
@@ -138,10 +133,10 @@ func TestKVExport_GuardsTheFileOfAnotherCluster(t *testing.T) {
 	t.Chdir(t.TempDir())
 	clitest.NeedExtendedAttributes(t)
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a")
-	clitest.WantNoWarning(t, "kv export app/ -o f", "kv export app/ -o f", "kv export app/ -o g")
+	clitest.WantNoWarning(t, "kv export app/ -o f", "kv export app/ -o f")
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a")
-	clitest.WantGuarded(t, "kv export app/ -o f", "but this is cluster")
-	clitest.WantNoWarning(t, "kv export app/ -o f", "kv export app/ -o g --force")
+	clitest.WantLine(t, "kv export app/ -o f", 1, "but this is cluster")
+	clitest.WantNoWarning(t, "kv export app/ -o f --allow mismatch", "kv export app/ -o f")
 }
 
 func TestImports_GuardHeldKeys(t *testing.T) {
@@ -150,25 +145,23 @@ func TestImports_GuardHeldKeys(t *testing.T) {
 	t.Chdir(t.TempDir())
 	clitest.Succeed(t, "kv", "export", "-o", "f")
 	session := strings.TrimSpace(clitest.Succeed(t, "session", "create").Out)
-	for _, line := range []string{"kv import f", "send app/ --file f --to here/app/ --mode overwrite --yes", "send app/ --file f --to here/app/ --mode repair --yes"} {
+	for _, line := range []string{"kv import f", "copy send app/ --file f --to here/app/ --mode overwrite --yes", "copy send app/ --file f --to here/app/ --mode repair --yes"} {
 		clitest.AcquireKeyAt(t, l.Config.HTTP, session, "app/k", "holder")
-		t.Setenv(cliutil.StrictVariable, "1")
 		clitest.WantOnStderr(t, 1, "a session", strings.Fields(line)...)
 		clitest.WantLine(t, "kv get app/k", 0, "holder")
 	}
-	clitest.WantGuarded(t, "kv import f", "a session")
-	clitest.WantNoWarning(t, "kv import f", "kv put app/k holder", "kv import f --force")
+	clitest.WantNoWarning(t, "kv import f --allow break-lock", "kv import f")
 }
 
 func TestOverwrite_GuardsTTLs(t *testing.T) {
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t))
-	for line, flag := range map[string]string{"send a/ --to here/b/ --mode overwrite --yes": " --force", "kv cp --overwrite a/k b/k": " --force", "kv mv --overwrite --recurse a/ b/": " --force"} {
+	for _, line := range []string{"copy send a/ --to here/b/ --mode overwrite --yes", "kv cp --overwrite a/k b/k", "kv mv --overwrite --recurse a/ b/"} {
 		for _, ttls := range [][2]string{{"", "--ttl 1h"}, {"--ttl 1h", ""}} {
-			reset := []string{"kv put a/k 1 --force " + ttls[0], "kv put b/k 2 --force " + ttls[1]}
+			reset := []string{"kv put a/k 1 " + ttls[0], "kv put b/k 2 " + ttls[1]}
 			clitest.WantNoWarning(t, reset...)
-			clitest.WantGuarded(t, line, "lifetime")
+			clitest.WantLine(t, line, 1, "lifetime")
 			clitest.WantNoWarning(t, reset...)
-			clitest.Succeed(t, strings.Fields(line+flag)...)
+			clitest.Succeed(t, strings.Fields(line+" --allow lifetime")...)
 		}
 		clitest.WantNoWarning(t, "kv put a/k 3 --ttl 1h", line)
 	}

@@ -42,13 +42,9 @@ func hasLaterPull(dir, prefix string, meta client.Meta) bool {
 
 // protectNewerFiles checks whether writing v would change files that are recorded to come from a later revision.
 // If so, it calls confirm to get a listing that the leader has confirmed, or returns an error. With --stale it only warns.
-func (f *follower) protectNewerFiles(v version, confirm func(context.Context) error) error {
+func (f *fileSync) protectNewerFiles(v version, confirm func(context.Context) error) error {
 	var newer []string
-	last := replacedDocument(f.target.path).Record
-	if f.target.directory {
-		last = origin.OfDirectory(f.target.path)
-	}
-	behind := max(v.meta.Index, v.meta.Applied) < max(last.Revision, last.Newest)
+	behind := max(v.meta.Index, v.meta.Applied) < origin.At(f.target.path).Revision
 	for _, c := range f.target.changes(v.records) {
 		name, _ := filepath.Rel(f.target.path, c.path)
 		folder, _ := filepath.Split(name)

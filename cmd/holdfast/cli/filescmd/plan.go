@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -17,8 +18,8 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/consistency"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/review"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/undohint"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/feature/delivery/document"
 	"github.com/holdfast-db/holdfast/feature/delivery/keysync"
 	"github.com/holdfast-db/holdfast/feature/delivery/upload"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -27,12 +28,11 @@ import (
 
 // planFlags are the flags of the commands that make a prefix equal to local files.
 type planFlags struct {
-	conn                      cliutil.Conn
-	waits                     consistency.WaitFlags
-	dryRun, diff, atomic, all bool
-	prune, allowEmpty, yes    bool
-
-	listedAt uint64 // the revision on which the plan is based
+	conn                        cliutil.Conn
+	waits                       consistency.WaitFlags
+	dryRun, diff, exitCode, all bool
+	prune, allowEmpty, yes      bool
+	cas                         uint64
 }
 
 func (f *planFlags) add(cmd *cobra.Command, source string) {
@@ -40,19 +40,16 @@ func (f *planFlags) add(cmd *cobra.Command, source string) {
 	f.conn.AddReason(cmd)
 	f.waits.Add(cmd)
 	fs := cmd.Flags()
-	fs.BoolVar(&f.dryRun, "dry-run", false, "show the changes without making them")
+	fs.BoolVar(&f.dryRun, "dry-run", false, "show the changes and the revision of PREFIX, and change nothing")
+	fs.BoolVar(&f.exitCode, "exit-code", false, fmt.Sprintf("exit with status %d if --dry-run finds any changes", cliutil.ExitDrift))
+	fs.Uint64Var(&f.cas, "cas", 0, "change nothing if PREFIX has changed since this `revision`, which --dry-run prints")
 	fs.BoolVar(&f.diff, "diff", false, "also show how the values differ, which may reveal secrets")
-	fs.BoolVar(&f.atomic, "atomic", false, "change nothing unless all changes fit in one transaction")
+	fs.Bool("atomic", false, "make all changes in one revision, which the command always does")
 	fs.BoolVar(&f.prune, "prune", false, "delete the keys under PREFIX that are not in the "+source)
 	fs.BoolVar(&f.allowEmpty, "allow-empty", false, "accept an empty "+source+" or entry, although it erases the stored values, or an empty segment in PREFIX")
 	fs.BoolVar(&f.all, "all", false, allHelp)
 	fs.BoolVar(&f.yes, "yes", false, "skip the confirmation prompt of --prune")
-	review.AddFlags(cmd, review.Released{
-		"force":         {command.EffectMassDelete, command.EffectOverwrite, command.EffectLifetime, command.EffectMismatch},
-		"allow-empty":   {command.EffectMassDelete},
-		"allow-wider":   {command.EffectExpose},
-		"allow-foreign": {command.EffectMismatch},
-	})
+	review.AddFlags(cmd)
 }
 
 // planReport is the JSON output of kv sync and kv load.
@@ -64,8 +61,9 @@ type planReport struct {
 	Extra        []string // keys that only --prune would delete
 	Locked       []string // keys that --prune has kept
 	Skipped      []string // files
-	Transactions int
-	Index        uint64 `json:",omitempty"`
+	Transactions int      // 1, or 0 if there are no changes
+	Index        uint64   `json:",omitempty"`
+	Revision     uint64   `json:",omitempty"` // of the prefix, in a dry run
 }
 
 type plannedChange struct {
@@ -74,13 +72,15 @@ type plannedChange struct {
 	Diff   string `json:",omitempty"`
 }
 
-// check rejects flags that would have no effect, and returns the options for the last write.
+// check rejects flags that would have no effect, and returns the options for the write.
 func (f *planFlags) check(cmd *cobra.Command) ([]client.WriteOption, error) {
 	switch {
 	case f.yes && !f.prune:
 		return nil, problem.New("add --prune, or remove the flag", "--yes only applies to --prune")
-	case f.dryRun && f.waits.Wanted():
-		return nil, problem.New("remove one of them", "--dry-run writes nothing, and cannot be used with --await or --journaled")
+	case f.exitCode && !f.dryRun:
+		return nil, problem.New("add --dry-run, or remove the flag", "--exit-code only applies to --dry-run")
+	case f.dryRun && (f.waits.Wanted() || cmd.Flags().Changed("cas")):
+		return nil, problem.New("remove one of them", "--dry-run writes nothing, and cannot be used with --cas, --await or --journaled")
 	}
 	return f.waits.Options(cmd)
 }
@@ -108,7 +108,7 @@ func (f *planFlags) run(cmd *cobra.Command, source upload.Source, effects comman
 	if err != nil {
 		return err
 	}
-	plan, err := f.plan(cmd, c, prefix, source)
+	plan, listing, err := f.plan(cmd, c, source)
 	if err != nil {
 		return err
 	}
@@ -123,13 +123,15 @@ func (f *planFlags) run(cmd *cobra.Command, source upload.Source, effects comman
 			return err
 		}
 	}
-	if f.dryRun || report.Transactions > 1 {
-		if err := f.checkSchemas(cmd, plan); err != nil {
+	if err := plan.CheckSize(); err != nil {
+		return problem.New("deploy to narrower prefixes, or write the keys in several revisions with holdfast kv import",
+			"nothing was changed, because %w", err)
+	}
+	if f.dryRun {
+		report.Revision = reviewedRevision(cmd.Context(), c, prefix, listing)
+		if err := checkSchemas(cmd, plan); err != nil {
 			return err
 		}
-	}
-	if f.atomic && report.Transactions > 1 {
-		return problem.New("deploy fewer changes at a time, or remove --atomic", "nothing was changed, because %s", describeSteps(report))
 	}
 
 	ctx, err := f.confirm(cmd, source, plan, effects)
@@ -137,54 +139,66 @@ func (f *planFlags) run(cmd *cobra.Command, source upload.Source, effects comman
 		return err
 	}
 	if !f.dryRun {
-		if report.Index, err = f.apply(ctx, cmd, c, prefix, plan, opts); err != nil {
+		if report.Index, err = f.apply(ctx, cmd, c, source, plan, opts); err != nil {
 			return err
-		}
-		if report.Transactions > 1 && f.waits.Sites != "" && f.waits.Sites != "all" {
-			fmt.Fprintf(cmd.ErrOrStderr(), "warning: --await has checked that the sites hold the keys of only the last of %d transactions; check holdfast sites policies\n",
-				report.Transactions)
 		}
 		if err := consistency.AwaitRequired(cmd.Context(), cmd, c, prefix); err != nil {
 			return err
 		}
 	}
-	return f.conn.Line(cmd, report, "%s", summarizePlan(report, plan))
+	if err := f.conn.Line(cmd, report, "%s", summarizePlan(report, plan)); err != nil || !f.exitCode || len(plan.Changes) == 0 {
+		return err
+	}
+	return cliutil.WithStatus(cliutil.ExitDrift, cliutil.ErrNo)
 }
 
-// plan reads the prefix and compares it with the source.
-func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, source upload.Source) (*upload.Plan, error) {
-	listed, meta, err := c.List(cmd.Context(), prefix, client.Consistent())
-	if err != nil {
-		return nil, err
+// plan lists the prefix and compares it with the source. It also returns the metadata of the listing.
+func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, source upload.Source) (*upload.Plan, client.Meta, error) {
+	listed, meta, err := c.List(cmd.Context(), source.Prefix, client.Consistent())
+	if err == nil {
+		err = f.checkListing(cmd, c, source, listed, meta)
 	}
+	if err != nil {
+		return nil, meta, err
+	}
+	o := upload.Options{Prune: f.prune, AllowEmpty: f.allowEmpty}
+	if cmd.Flags().Changed("cas") {
+		o.CAS = &f.cas
+	}
+	plan, err := upload.NewPlan(cmd.Context(), c, source, listed, meta, o)
+	if errors.Is(err, client.ErrPrefixChanged) {
+		err = f.prefixChanged(cmd, source.Prefix)
+	}
+	return plan, meta, err
+}
+
+// checkListing returns an error if the listing is no basis for a plan.
+func (f *planFlags) checkListing(cmd *cobra.Command, c *client.Client, source upload.Source, listed []command.Record, meta client.Meta) error {
+	prefix := source.Prefix
 	hidden, err := hidesKeys(cmd, f.conn, c, prefix, meta)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if hidden && source.IsDocument() {
-		return nil, problem.New("set --token to a token that can, or load the values under a longer prefix",
+		return problem.New("set --token to a token that can, or load the values under a longer prefix",
 			"%s needs to read all keys under %q, and the token cannot", cmd.CommandPath(), cmp.Or(prefix, "/"))
 	}
 	if err := checkVisible(cmd, prefix, hidden, f.prune); err != nil {
-		return nil, err
+		return err
 	}
-	if err := checkExcludes(cmd, source.Filter.Exclude, source.Name, prefix, listed); err != nil {
-		return nil, err
-	}
-	f.listedAt = max(meta.Index, meta.Applied)
-	return upload.NewPlan(cmd.Context(), c, source, meta.ClusterID(), listed, upload.Options{
-		Prune: f.prune, AllowEmpty: f.allowEmpty, AllowOtherRoot: cliutil.AllSet(cmd, "force"),
-	})
+	return checkExcludes(cmd, source.Filter.Exclude, source.Name, prefix, listed)
 }
 
 // confirm adds the effects of the plan to the given ones, and reviews them all.
 func (f *planFlags) confirm(cmd *cobra.Command, source upload.Source, plan *upload.Plan, effects command.Plan) (context.Context, error) {
-	found, warnings, err := plan.Effects(cmd.Context())
+	found, err := plan.Effects(cmd.Context())
 	if err != nil {
 		return nil, err
 	}
 	effects.Merge(found)
-	warnOfEffects(cmd, warnings)
+	if !slices.ContainsFunc(source.Records, document.HasValue) { // Only then does --allow-empty state the deletions.
+		review.AcceptWith(cmd, "allow-empty", command.EffectMassDelete)
+	}
 	for _, change := range plan.Changes {
 		// A document names each of its values, but a directory may have a stray file.
 		kind := cliutil.StrayKind(change.Key, change.New.Value)
@@ -203,15 +217,6 @@ func (f *planFlags) confirm(cmd *cobra.Command, source upload.Source, plan *uplo
 	return review.Confirm(cmd, effects, action)
 }
 
-// warnOfEffects prints the effects that the flags do not accept.
-func warnOfEffects(cmd *cobra.Command, effects []command.Effect) {
-	for _, e := range effects {
-		if !review.Allowed(cmd).Has(e.Kind) {
-			cliutil.Warner(cmd)(e.String())
-		}
-	}
-}
-
 // hidesKeys reports whether ACLs may have hidden keys from the listing of prefix that returned meta.
 func hidesKeys(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, prefix string, meta client.Meta) (bool, error) {
 	if meta.Filtered || conn.Authenticates() {
@@ -220,7 +225,7 @@ func hidesKeys(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, prefix s
 	// A node does not tell a client without a token that it has filtered a response.
 	decisions, _, err := c.Authorize(cmd.Context(), "", client.Permission{Resource: "key_prefix", Access: "read", Segment: prefix})
 	if err != nil && !cliutil.IsUnreadable(err) {
-		return false, cliutil.WarnOrRefuse(cmd.ErrOrStderr(), fmt.Errorf("cannot check whether ACLs hide keys: %w", err))
+		return false, fmt.Errorf("cannot check whether ACLs hide keys: %w", err)
 	}
 	return len(decisions) == 1 && !decisions[0].Allow, nil
 }
@@ -238,56 +243,10 @@ func checkVisible(cmd *cobra.Command, prefix string, hidden, prune bool) error {
 	return nil
 }
 
-// apply makes the changes, and returns the index of the last write.
-func (f *planFlags) apply(
-	ctx context.Context, cmd *cobra.Command, c *client.Client, prefix string, plan *upload.Plan, opts []client.WriteOption,
-) (uint64, error) {
-	applied, meta, err := plan.Apply(ctx, opts...)
-	if len(plan.Changes) == 0 {
-		if !f.waits.Wanted() {
-			return 0, nil
-		}
-		meta, err := plan.Await(ctx, opts...)
-		if err != nil {
-			return 0, err
-		}
-		return 0, f.waits.CheckWrite(meta)
-	}
-
-	f.waits.Partial = true
-	if err == nil {
-		// A truncated source looks like a deliberate removal of its last keys.
-		if plan.Count(keysync.Delete) > 0 && !f.conn.JSON {
-			hint := undohint.Hint{Before: f.listedAt}
-			for _, change := range plan.Changes {
-				hint.Add(change.Key)
-			}
-			hint.Print(cmd, c, prefix, meta.Index)
-		}
-		return meta.Index, f.waits.CheckWrite(meta)
-	}
-
-	progress := fmt.Sprintf("%d of %d changes were applied", applied, len(plan.Changes))
-	_, conflict := errors.AsType[*keysync.ConflictError](err)
-	switch {
-	case errors.Is(err, command.ErrOutcomeUnknown) || cmd.Context().Err() != nil:
-		return 0, problem.New("run the command again to finish", "at least %s: %w", progress, err)
-	case errors.Is(err, command.ErrNotJournaled):
-		return 0, problem.New("check the journals with holdfast backup journals, and then run the command again", "%s: %w", progress, err)
-	case applied == 0:
-		progress = "nothing was changed"
-	}
-	if conflict {
-		return 0, problem.New("inspect that change with holdfast kv history, and then run the command again",
-			"%s: %w", progress, cliutil.Reword(err.Error(), cliutil.ErrCondition))
-	}
-	return 0, problem.New(cmp.Or(cliutil.Remedy(err), "correct the cause, and run the command again"), "%s: %w", progress, err)
-}
-
 func (f *planFlags) report(prefix string, source upload.Source, plan *upload.Plan) planReport {
 	r := planReport{
 		Prefix: prefix, DryRun: f.dryRun, Changes: make([]plannedChange, len(plan.Changes)), Unchanged: len(plan.Unchanged),
-		Extra: orEmpty(plan.Extra), Locked: orEmpty(plan.Locked), Skipped: orEmpty(source.Skipped), Transactions: plan.Steps(),
+		Extra: orEmpty(plan.Extra), Locked: orEmpty(plan.Locked), Skipped: orEmpty(source.Skipped), Transactions: min(len(plan.Changes), 1),
 	}
 	for i, c := range plan.Changes {
 		r.Changes[i] = plannedChange{Action: c.Action, Key: c.Key}
@@ -327,9 +286,6 @@ func (f *planFlags) show(cmd *cobra.Command, r planReport) error {
 	if len(r.Locked) > 0 {
 		fmt.Fprintf(notes, "warning: locked keys are not deleted: %s\n", cliutil.Some(r.Locked, cliutil.NamesShown))
 	}
-	if r.Transactions > 1 && !f.atomic {
-		fmt.Fprintf(notes, "warning: %s, so readers can see some changes before others\n", describeSteps(r))
-	}
 	return nil
 }
 
@@ -340,21 +296,18 @@ func describeSkipped(names []string, before string) string {
 	return before + cliutil.Printable(cliutil.Some(names, cliutil.NamesShown))
 }
 
-func describeSteps(r planReport) string {
-	return fmt.Sprintf("the changes need %d transactions (each holds up to %d keys and %s of JSON)",
-		r.Transactions, keysync.MaxTxnOps, units.Bytes(keysync.MaxTxnBytes))
-}
-
 func summarizePlan(r planReport, plan *upload.Plan) string {
 	created, updated, deleted := plan.Count(keysync.Create), plan.Count(keysync.Update), plan.Count(keysync.Delete)
 	switch {
+	case r.DryRun && len(r.Changes) == 0:
+		return fmt.Sprintf("no changes, %d unchanged, at revision %d", r.Unchanged, r.Revision)
+	case r.DryRun:
+		return fmt.Sprintf("dry run: %d to create, %d to update, %d to delete, %d unchanged, at revision %d",
+			created, updated, deleted, r.Unchanged, r.Revision)
 	case len(r.Changes) == 0:
 		return fmt.Sprintf("no changes, %d unchanged", r.Unchanged)
-	case r.DryRun:
-		return fmt.Sprintf("dry run: %d to create, %d to update, %d to delete, %d unchanged", created, updated, deleted, r.Unchanged)
 	}
-	return fmt.Sprintf("%d created, %d updated, %d deleted, %d unchanged, in %s at index %d",
-		created, updated, deleted, r.Unchanged, units.Plural(r.Transactions, "transaction"), r.Index)
+	return fmt.Sprintf("%d created, %d updated, %d deleted, %d unchanged, in 1 transaction at index %d", created, updated, deleted, r.Unchanged, r.Index)
 }
 
 // diffValues returns the hunks of a unified diff between the old and the new value.

@@ -20,7 +20,7 @@ func TestKVSyncAndImport_DoNotDenyAWriteThatIsNotJournaled(t *testing.T) {
 		}
 		w.Header().Set("X-Consul-Index", "1")
 		w.Header().Set("Content-Type", "application/json")
-		if r.URL.Path != "/v1/txn" && r.URL.Path != "/v1/bulk/" {
+		if r.URL.Path != "/v1/deploy/app/" && r.URL.Path != "/v1/bulk/" {
 			io.WriteString(w, "[]")
 			return
 		}
@@ -37,7 +37,7 @@ func TestKVSyncAndImport_DoNotDenyAWriteThatIsNotJournaled(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 	r := clitest.Run(t, "", "kv", "sync", "--http-addr", server.URL, dir, "app/")
-	if r.Status == 0 || !strings.Contains(r.Err, "1 of 1 changes were applied") || !strings.Contains(r.Err, "holdfast backup journals") {
+	if r.Status == 0 || !strings.Contains(r.Err, "all changes were applied") || !strings.Contains(r.Err, "holdfast backup journals") {
 		t.Errorf("%+v", r)
 	}
 }

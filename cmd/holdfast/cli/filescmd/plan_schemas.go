@@ -16,12 +16,11 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
-// checkSchemas validates the new values of a plan, so that it does not stop halfway. A node that cannot tell
-// leaves the decision on each transaction to the leader.
-func (f *planFlags) checkSchemas(cmd *cobra.Command, plan *upload.Plan) error {
+// checkSchemas validates the new values in a dry run. In a real run, the leader does that.
+func checkSchemas(cmd *cobra.Command, plan *upload.Plan) error {
 	err := plan.Validate(cmd.Context())
-	if f.dryRun && errors.Is(err, command.ErrNotOnEdge) {
-		fmt.Fprintln(cmd.ErrOrStderr(), "note: the values were not validated, because this site may not write them all, or a node is too old")
+	if errors.Is(err, command.ErrNotOnEdge) {
+		fmt.Fprintln(cmd.ErrOrStderr(), "note: the values were not validated, because this site may not write them all")
 	}
 	if err == nil || errors.Is(err, errors.ErrUnsupported) {
 		return nil

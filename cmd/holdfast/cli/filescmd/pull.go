@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -43,7 +44,17 @@ type puller struct {
 	yes    bool
 	last   *keydir.Result
 	keys   map[string]bool // the keys of the last write
+	noted  origin.KeyNote  // the part of the last write's notes that is the same for all files
+	tried  trial
+	past   pastValues
+	// staged is the cache of the directory that --check gets.
+	staged keydir.Cache
+	// examined is the time of the last write that has looked at every file.
+	examined time.Time
 }
+
+// examineInterval is the time for which a watch writes only the keys that change, before it looks for local edits again.
+const examineInterval = 15 * time.Second
 
 // NewPullCommand returns the command "holdfast kv pull".
 func NewPullCommand() *cobra.Command {
@@ -69,16 +80,16 @@ a file when it sees that its key is deleted. Other files are deleted only with
 				return err
 			}
 
-			p.writer.Warn, p.writer.Confirm = cliutil.Warner(cmd), cliutil.OwnerGuard(cmd)
+			p.writer.Warn, p.writer.Confirm = cliutil.Warner(cmd), cliutil.OwnerGuard
 			p.writer.Protect = func(name string, next []byte) error {
 				p.warnIfPublic(cmd, name, next)
 				if file := p.path(name); origin.KeyNoteAt(file).Digest != origin.ContentDigest(origin.RegularContents(file)) {
-					return cliutil.CheckStrayFile(cmd, file, next, func() (bool, bool) { return p.wasPulled(cmd.Context(), name) })
+					return cliutil.CheckStrayFile(cmd, file, next, func() (bool, bool) { return p.wasPulled(cmd.Context(), name, next) })
 				}
 				return nil
 			}
 			p.writer.Pulled = func(name string) bool { return origin.KeyNoteAt(p.path(name)).Name != "" }
-			p.writer.Former = p.readFormer()
+			p.writer.Former, p.writer.Cache, p.staged = p.readFormer(), keydir.Cache{}, keydir.Cache{}
 
 			return p.run(cmd, []string{p.writer.Prefix}, followTarget{
 				path:      p.writer.Dir,
@@ -93,9 +104,9 @@ a file when it sees that its key is deleted. Other files are deleted only with
 					return p.write(cmd, records, meta, wrote)
 				},
 				changes:     p.changes,
-				replaced:    func(records []command.Record) []replacedFile { return p.replaced(cmd.Context(), records) },
+				replaced:    p.replaced,
 				pruning:     func(records []command.Record, plan *command.Plan) string { return p.pruning(cmd, records, plan) },
-				stopPruning: func() { p.writer.Prune = false },
+				stopPruning: func() { p.writer.Prune, p.tried = false, trial{} },
 			})
 		},
 	}
@@ -140,6 +151,7 @@ func parseFileMode(text string) (fs.FileMode, error) {
 
 // prepare implements followTarget.prepare.
 func (p *puller) prepare(cmd *cobra.Command, records []command.Record) error {
+	p.past.failed = false
 	if p.last == nil {
 		if err := checkExcludes(cmd, p.writer.Filter.Exclude, p.writer.Dir, p.writer.Prefix, records); err != nil {
 			return err
@@ -154,22 +166,25 @@ func (p *puller) prepare(cmd *cobra.Command, records []command.Record) error {
 // write updates the directory, and reports what has changed since the last call.
 func (p *puller) write(cmd *cobra.Command, records []command.Record, meta client.Meta, wrote func(origin.Record)) error {
 	former := maps.Clone(p.writer.Former)
+	// Hooks must see the directory as it is. Its origin shows that no other pull has written it.
+	mustExamine := p.installer != nil || time.Since(p.examined) >= examineInterval || len(p.last.Failed) > 0
+	p.writer.OnlyChanges = !mustExamine && meta.Index != p.writtenAt && origin.At(p.writer.Dir).Revision == p.writtenAt
 	r, err := p.writer.Write(records)
 	if err != nil {
 		return err
 	}
+	if !p.writer.OnlyChanges {
+		p.examined = time.Now()
+	}
 	if !p.writer.DryRun {
-		o := p.noteFiles(records)
-		o.Newest = origin.NewestRevision(records)
-		o.Newest = o.WriteFile(p.writer.Dir, cliutil.Strict(), p.last != nil && len(r.Created)+len(r.Updated)+len(r.Deleted) == 0, p.writer.Warn)
-		wrote(o)
+		wrote(p.noteFiles(records, r))
 		recordPull(p.writer.Dir, p.writer.Prefix, meta)
 		if p.installer == nil {
 			p.noteFormer(former)
 		}
 	}
 	last := p.last
-	p.last, p.keys = r, map[string]bool{}
+	p.last, p.keys, p.tried = r, make(map[string]bool, len(records)), trial{}
 	for _, record := range records {
 		p.keys[record.Key] = true
 	}
@@ -190,14 +205,15 @@ func (p *puller) write(cmd *cobra.Command, records []command.Record, meta client
 
 // noteFiles leaves an origin.KeyNote on each file that holds its key's value, so that a later pull may replace
 // or delete that file. It returns the origin of the directory, which lists the keys that could not be written.
-func (p *puller) noteFiles(records []command.Record) origin.Record {
-	o := p.source(origin.Record{Directory: true, Filter: p.writer.Filter})
+func (p *puller) noteFiles(records []command.Record, written *keydir.Result) origin.Record {
+	o, before := p.source(origin.Record{Directory: true, Filter: p.writer.Filter}), p.noted
+	p.noted = origin.KeyNote{Cluster: o.Cluster, Mode: o.Mode}
 	for _, r := range records {
 		switch name := strings.TrimPrefix(r.Key, p.writer.Prefix); {
 		case strings.HasSuffix(r.Key, "/") && len(r.Value) == 0: // a directory
 		case !p.writer.Holds(name, r.Value):
 			o.Omit(name)
-		default:
+		case written.Touched[name] || p.noted != before:
 			o.NoteKey(p.writer.Dir, r)
 		}
 	}

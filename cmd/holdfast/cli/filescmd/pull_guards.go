@@ -1,8 +1,8 @@
 package filescmd
 
 import (
+	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -11,7 +11,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/review"
 	"github.com/holdfast-db/holdfast/command"
@@ -21,32 +20,43 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
-// versionsSearched is the number of a key's earlier values that wasPulled compares with a file.
-const versionsSearched = 100
-
-// wasPulled reports whether the named file holds an earlier value of its key. That identifies the files of
-// releases that left no origin.KeyNote. The result known is false if history is too short to tell.
-func (p *puller) wasPulled(ctx context.Context, name string) (pulled, known bool) {
-	ctx, cancel := context.WithTimeout(ctx, cliutil.LookupTimeout)
-	defer cancel()
-	changes, meta, err := p.client.History(ctx, p.writer.Prefix+name, client.Span{Limit: versionsSearched}, client.Stale())
-	pulled = slices.ContainsFunc(changes, func(c client.Change) bool {
-		return c.Op != client.OpDelete && cliutil.FileHolds(p.path(name), c.Record.Value)
-	})
-	complete := (err == nil || errors.Is(err, command.ErrKeyNotFound)) && meta.Oldest <= 1 && len(changes) < versionsSearched
+// wasPulled reports whether the named file holds the current value of its key, if any, or an earlier one. That
+// identifies the files that have no origin.KeyNote. The result known is false if history is too short to tell.
+func (p *puller) wasPulled(ctx context.Context, name string, current []byte) (pulled, known bool) {
+	contents := origin.RegularContents(p.path(name))
+	if len(current) > 0 && bytes.Equal(contents, current) {
+		return true, true
+	}
+	p.past.update(ctx, p.client, p.writer.Prefix, name, p.source(origin.Record{}).Revision)
+	pulled = contents != nil && p.past.has(p.writer.Prefix+name, contents)
 	// If the directory has an origin, noteFiles has marked the files that came from keys.
-	return pulled, pulled || complete || origin.At(p.writer.Dir).Revision != 0
+	return pulled, pulled || p.past.complete || origin.At(p.writer.Dir).Revision != 0
 }
 
-// trial returns what the first write of records would do.
+// trial is a dry run of the first write, which several guards examine.
+type trial struct {
+	records []command.Record
+	result  *keydir.Result
+	err     error
+}
+
+// trial returns what the first write of records would do. It looks at the directory only once for each listing.
 func (p *puller) trial(records []command.Record) (*keydir.Result, error) {
-	w := keydir.Writer{Dir: p.writer.Dir, Prefix: p.writer.Prefix, Filter: p.writer.Filter, Prune: p.writer.Prune, DryRun: true}
+	if t := &p.tried; len(records) == 0 || len(t.records) != len(records) || &t.records[0] != &records[0] {
+		t.records = records
+		t.result, t.err = p.dryRun(records, p.writer.Prune)
+	}
+	return p.tried.result, p.tried.err
+}
+
+func (p *puller) dryRun(records []command.Record, prune bool) (*keydir.Result, error) {
+	w := keydir.Writer{Dir: p.writer.Dir, Prefix: p.writer.Prefix, Filter: p.writer.Filter, Cache: p.writer.Cache, Prune: prune, DryRun: true}
 	w.SetKnown(p.installer.knownFiles())
 	return w.Write(records)
 }
 
 // replaced implements followTarget.replaced.
-func (p *puller) replaced(ctx context.Context, records []command.Record) (files []replacedFile) {
+func (p *puller) replaced(records []command.Record) (files []replacedFile) {
 	r, err := p.trial(records)
 	if err != nil {
 		return nil // The write fails in the same way.
@@ -55,19 +65,17 @@ func (p *puller) replaced(ctx context.Context, records []command.Record) (files 
 		if file := p.path(name); !isLink(file) && origin.KeyNoteAt(file).Name == "" && cliutil.StrayKind(file, origin.RegularContents(file)) != "" {
 			continue // Writer.Protect has a stricter check.
 		}
-		inHistory := func() bool { pulled, _ := p.wasPulled(ctx, name); return pulled }
-		files = append(files, replacedIn(p.writer.Dir, name, i < len(r.Deleted), inHistory))
+		files = append(files, replacedIn(p.writer.Dir, name, i < len(r.Deleted)))
 	}
 	return files
 }
 
 // reportLeftovers names the files of earlier pulls that have no key.
 func (p *puller) reportLeftovers(cmd *cobra.Command, records []command.Record) {
-	if origin.At(p.writer.Dir).Revision == 0 {
+	if r, err := p.trial(records); err != nil || !r.HasOthers || origin.At(p.writer.Dir).Revision == 0 {
 		return
 	}
-	w := keydir.Writer{Dir: p.writer.Dir, Prefix: p.writer.Prefix, Filter: p.writer.Filter, Prune: true, DryRun: true}
-	if r, err := w.Write(records); err == nil {
+	if r, err := p.dryRun(records, true); err == nil {
 		known := p.installer.knownFiles()
 		if left := slices.DeleteFunc(r.Deleted, func(name string) bool {
 			_, deleted := known[name]
@@ -78,13 +86,13 @@ func (p *puller) reportLeftovers(cmd *cobra.Command, records []command.Record) {
 	}
 }
 
-// warnIfPublic warns in strict mode when a file that all users can read first gets the value of a protected key.
+// warnIfPublic warns when a file that all users can read first gets the value of a protected key.
 func (p *puller) warnIfPublic(cmd *cobra.Command, name string, value []byte) {
 	o, note := p.source(origin.Record{}), origin.KeyNoteAt(p.path(name))
 	protected := len(value) > 0 && o.Mode.Enforces()
 	newSource := note.Cluster != o.Cluster || note.Prefix != o.Prefix
-	if cliutil.Strict() && p.writer.Mode == 0 && protected && newSource {
-		cliutil.WarnIfPublic(cmd, p.path(name), "set --mode to 0600 if it holds secrets")
+	if p.writer.Mode == 0 && protected && newSource {
+		cliutil.WarnIfPublic(cmd, p.path(name))
 	}
 }
 
@@ -148,7 +156,7 @@ func (p *puller) pruning(cmd *cobra.Command, records []command.Record, plan *com
 // foreignFiles returns those of the named files that are not known to come from the present source. If a complete
 // listing lacks the key of any other file, a client has deleted that key, and the deletion was reviewed there.
 func (p *puller) foreignFiles(ctx context.Context, names []string) []string {
-	last, now := origin.OfDirectory(p.writer.Dir), p.source(origin.Record{})
+	last, now := origin.At(p.writer.Dir), p.source(origin.Record{})
 	if hazard, _ := (replacedFile{Record: last}).hazard(now, true); hazard != "" || now.Partial {
 		return names
 	}
@@ -159,7 +167,7 @@ func (p *puller) foreignFiles(ctx context.Context, names []string) []string {
 		}
 		_, pulled := known[name] // Not every file can have a note.
 		if !pulled {
-			pulled, _ = p.wasPulled(ctx, name)
+			pulled, _ = p.wasPulled(ctx, name, nil)
 		}
 		return pulled
 	})

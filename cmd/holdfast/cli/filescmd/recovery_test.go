@@ -36,7 +36,6 @@ func TestKVPull_GivesAReturningFileItsPermissions(t *testing.T) {
 func TestKVPull_ReportsOmittedHooksWhereverTheStateIs(t *testing.T) {
 	clitest.NeedExtendedAttributes(t)
 	s, work := clitest.StartSite(t)
-	t.Setenv("HOLDFAST_STRICT", "1")
 	pull, state := "kv pull app/ "+work+"/conf", " --state-dir="+work+"/state"
 	clitest.SucceedLines(t, "kv put app/v 1", pull+state+" --reload=true")
 	clitest.WantLine(t, pull, 1, "bypasses")
@@ -121,7 +120,6 @@ func TestKVPull_NeverGoesBackToAVersionThatBypassedTheHooks(t *testing.T) {
 
 func TestKVPull_WatchNoticesHooksThatAreAddedLater(t *testing.T) {
 	s, work := clitest.StartSite(t)
-	t.Setenv("HOLDFAST_STRICT", "1")
 	index := s.Put("app/v", "1")
 	p := clitest.StartProcess(t, "kv", "pull", "--watch", "app/", work+"/conf")
 	s.AwaitReport("app/", index, "")

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -56,9 +57,6 @@ one. Maps are merged, and lists are replaced.
 			if flags.conn.JSON {
 				fallback = document.JSON
 			}
-			if formatFlag == "" && document.FormatOf(output) == document.Properties {
-				formatFlag = string(fallback) // Releases wrote YAML or JSON to such a name, so formatOf only warns.
-			}
 			format, err := formatOf(cmd, formatFlag, output, fallback)
 			if err != nil {
 				return err
@@ -87,9 +85,8 @@ one. Maps are merged, and lists are replaced.
 
 	flags.add(cmd, "file")
 	cmd.Flags().StringVar(&formatFlag, "format", "",
-		"format of the document: "+formatNames+" (default: json or env if the name of --output says so, or else yaml)")
-	cmd.Flags().StringVar(&modeFlag, "mode", "",
-		"permissions of the file in octal (default: unchanged; a new file gets 0600 in strict mode, and otherwise follows the umask)")
+		"format of the document: "+formatNames+" (default: from the name of --output, or else yaml)")
+	cmd.Flags().StringVar(&modeFlag, "mode", "", "permissions of the file in octal (default: 0600 for a new file, and otherwise unchanged)")
 	cmd.Flags().StringVarP(&output, "output", "o", "-", "`file` to write, or - for standard output")
 	return cmd
 }
@@ -124,37 +121,43 @@ func (f *followFlags) renderTarget(cmd *cobra.Command, format document.Format, p
 		path = ""
 	}
 
+	var last struct {
+		records []command.Record
+		text    []byte
+	}
+	render := func(records []command.Record) ([]byte, error) { // Each guard needs the text, and a watch repeats them.
+		same := func(a, b command.Record) bool {
+			return a.Key == b.Key && a.Flags == b.Flags && bytes.Equal(a.Value, b.Value)
+		}
+		if last.text == nil || !slices.EqualFunc(records, last.records, same) {
+			text, err := document.Render(format, records, prefix)
+			if err != nil {
+				return nil, err
+			}
+			last.text = text
+		}
+		last.records = records
+		return last.text, nil
+	}
 	differs := func(records []command.Record) bool {
 		if output == "-" || (isEmptyFile(output) && !f.allowEmpty) {
 			return false
 		}
-		text, err := document.Render(format, records, prefix)
-		current, _ := origin.CutComments(origin.RegularContents(output))
-		return err == nil && !cliutil.FileHolds(output, text) && !bytes.Equal(bytes.TrimPrefix(current, []byte(origin.PartialComment+"\n")), text)
-	}
-
-	render := func(records []command.Record, meta client.Meta) ([]byte, origin.Record, error) {
-		text, err := document.Render(format, records, prefix)
-		o := renderedOrigin(format, records, prefix)
-		if format != document.JSON && cliutil.Strict() {
-			record := origin.Record{Partial: meta.Filtered, Newest: origin.NewestRevision(records), Omitted: o.Omitted}
-			text, o.Newest = f.source(record).Commented(path, format, text)
-		}
-		return text, o, err
+		text, err := render(records)
+		return err == nil && !cliutil.FileHolds(output, text)
 	}
 	needsWrite := func(text []byte) bool {
 		return output == "-" || !cliutil.FileHolds(output, text) || (mode != 0 && !hasMode(output, mode))
 	}
 
 	return followTarget{
-		path:  path,
-		typed: !format.IsFlat(),
+		path: path,
 		populated: func() bool {
 			_, err := os.Stat(path)
 			return !errors.Is(err, fs.ErrNotExist) && !isEmptyFile(path)
 		},
-		plan: func(records []command.Record, meta client.Meta) (filePlan, error) {
-			text, _, err := render(records, meta)
+		plan: func(records []command.Record, _ client.Meta) (filePlan, error) {
+			text, err := render(records)
 			plan := filePlan{stage: func(staged string) error { return os.WriteFile(staged, text, cmp.Or(mode, 0o600)) }}
 			if needsWrite(text) {
 				plan.names = []string{filepath.Base(realPath(path))}
@@ -162,8 +165,8 @@ func (f *followFlags) renderTarget(cmd *cobra.Command, format document.Format, p
 			return plan, err
 		},
 		restored: func(savedFiles) { origin.At(path).WriteAt(path) }, // The directory has a copy of the origin.
-		write: func(records []command.Record, meta client.Meta, wrote func(origin.Record)) error {
-			text, o, err := render(records, meta)
+		write: func(records []command.Record, _ client.Meta, wrote func(origin.Record)) error {
+			text, err := render(records)
 			wasProtected := origin.At(path).Mode.Enforces()
 			if err == nil && needsWrite(text) {
 				err = cliutil.WriteSharedOutput(cmd, output, mode, func(w io.Writer) error {
@@ -173,10 +176,9 @@ func (f *followFlags) renderTarget(cmd *cobra.Command, format document.Format, p
 			}
 
 			if err == nil {
-				o.Digest = origin.ContentDigest(text)
-				wrote(o)
-				if cliutil.Strict() && mode == 0 && !wasProtected && origin.At(path).Mode.Enforces() {
-					cliutil.WarnIfPublic(cmd, path, "set --mode to 0600 if it holds secrets")
+				wrote(renderedOrigin(format, records, prefix))
+				if mode == 0 && !wasProtected && origin.At(path).Mode.Enforces() {
+					cliutil.WarnIfPublic(cmd, path)
 				}
 			}
 			return err
@@ -199,7 +201,7 @@ func (f *followFlags) renderTarget(cmd *cobra.Command, format document.Format, p
 // renderedOrigin describes a rendered file. A flat format omits the keys that it renames,
 // because loading it does not bring those keys back.
 func renderedOrigin(format document.Format, records []command.Record, prefix string) origin.Record {
-	var o origin.Record
+	o := origin.Record{Document: true}
 	for _, r := range records {
 		if name := r.Key[len(prefix):]; format.Reloaded(name) != name {
 			o.Omit(name)

@@ -2,7 +2,6 @@ package filescmd
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -14,7 +13,6 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/review"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/delivery/origin"
-	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 func isLink(path string) bool {
@@ -29,20 +27,15 @@ type replacedFile struct {
 	// was and becomes follow the prefixes of the old and the new origin in the file's key. A document has neither.
 	was, becomes string
 	deleted      bool
-	// edited reports whether the file has contents that were never stored.
-	edited func() bool
 }
 
 // replacedDocument describes the earlier output of kv render at path.
 func replacedDocument(path string) replacedFile {
-	text := origin.RegularContents(path)
-	origins := origin.OfDocument(path, text)
-	o := origins[len(origins)-1]
-	return replacedFile{Record: o, path: path, edited: func() bool { return o.Digest != "" && o.Digest != origin.ContentDigest(text) }}
+	return replacedFile{Record: origin.At(path), path: path}
 }
 
-// replacedIn describes the named file of dir. The function inHistory reports whether its key has had its contents.
-func replacedIn(dir, name string, deleted bool, inHistory func() bool) replacedFile {
+// replacedIn describes the named file of dir.
+func replacedIn(dir, name string, deleted bool) replacedFile {
 	f := replacedFile{path: filepath.Join(dir, name), becomes: name, deleted: deleted}
 	// The nearest pulled directory owns the file. Above dir, that holds only for a file that it has written.
 	note := origin.KeyNoteAt(f.path)
@@ -51,18 +44,6 @@ func replacedIn(dir, name string, deleted bool, inHistory func() bool) replacedF
 	}
 	if note.Name == f.was || note.Name == name {
 		f.Cluster, f.Prefix, f.was = note.Cluster, note.Prefix, note.Name
-	}
-	f.edited = func() bool {
-		// An editor that saves by renaming drops the note, but a read-only file may never have had one.
-		info, err := os.Lstat(f.path)
-		if err != nil || !info.Mode().IsRegular() || info.Size() == 0 {
-			return false
-		}
-		readOnly := info.Mode()&0o200 == 0
-		if note.Digest == "" && (deleted || readOnly) {
-			return false
-		}
-		return note.Digest != origin.ContentDigest(origin.RegularContents(f.path)) && !inHistory()
 	}
 	return f
 }
@@ -92,7 +73,7 @@ type pruneError struct{ error }
 func (e pruneError) Unwrap() error { return e.error }
 
 // reviewFirstWrite confirms the effects on the files that the command finds at its start.
-func (f *follower) reviewFirstWrite(v version) error {
+func (f *fileSync) reviewFirstWrite(v version) error {
 	if i := slices.IndexFunc(f.layers, (*layer).isCopying); i >= 0 {
 		cause := fmt.Sprintf("a mirror has not copied all keys under %q", f.layers[i].prefix)
 		if err := needFlag(f.cmd, "partial", cause, "wait until it is in sync, read from the mirror's source"); err != nil {
@@ -100,23 +81,12 @@ func (f *follower) reviewFirstWrite(v version) error {
 		}
 	}
 	plan := f.replacementEffects(v)
-	shown := fmt.Sprint(plan.Effects)
 	onlyPrunes := len(plan.Effects) == 0
 	var action string
 	if f.target.pruning != nil {
 		action = f.target.pruning(v.records, &plan)
 	}
-	if slices.ContainsFunc(plan.Effects, func(e command.Effect) bool { return !review.Allowed(f.cmd).Has(e.Kind) }) {
-		ctx, cancel := context.WithTimeout(f.cmd.Context(), cliutil.AdviceTimeout)
-		defer cancel()
-		empty, _ := f.client.PlanKeys(ctx, command.BulkChange{Prefix: f.layers[0].prefix}) // A site that is cut off must get its files.
-		plan.Enforced = empty.Enforced
-	}
 	_, err := review.Confirm(f.cmd, plan, action)
-	asked := !f.watch && cliutil.Interactive(f.cmd) && (action != "" || len(plan.Effects) > 0)
-	if err == nil && asked && fmt.Sprint(f.replacementEffects(v).Effects) != shown {
-		return problem.New("run the command again", "nothing was changed, because files were edited while the prompt waited")
-	}
 	if err != nil && onlyPrunes {
 		return pruneError{err}
 	}
@@ -128,10 +98,9 @@ func (f *follower) reviewFirstWrite(v version) error {
 	return err
 }
 
-// replacementEffects finds the local edits and the files of another origin that v destroys. A watch may start
-// unattended, so it only warns, unless the files have another owner. In strict mode it then stops pruning, if that
-// would delete files of another origin.
-func (f *follower) replacementEffects(v version) (plan command.Plan) {
+// replacementEffects finds the links and the files of another origin that v destroys. A watch may start unattended,
+// so it only warns, unless the files have another owner. It then stops pruning, if that would delete files of another origin.
+func (f *fileSync) replacementEffects(v version) (plan command.Plan) {
 	if cliutil.AllSet(f.cmd, "force") {
 		return plan
 	}
@@ -142,7 +111,7 @@ func (f *follower) replacementEffects(v version) (plan command.Plan) {
 		switch hazard, otherOwner := file.hazard(next, f.target.complete); {
 		case otherOwner:
 			plan.Note(command.EffectMismatch, "the existing output "+hazard, file.path)
-		case hazard != "" && watchDeletes && cliutil.Strict() && !review.Allowed(f.cmd).Has(command.EffectMismatch):
+		case hazard != "" && watchDeletes && !review.Allowed(f.cmd).Has(command.EffectMismatch):
 			f.target.stopPruning()
 			lesser.Note(command.EffectMismatch, "--prune is ignored, because the existing output "+hazard, file.path)
 		case f.mirrorOmits(file, next.Cluster):
@@ -151,20 +120,20 @@ func (f *follower) replacementEffects(v version) (plan command.Plan) {
 			lesser.Note(command.EffectMismatch, "the existing output "+hazard, file.path)
 		case file.becomes != "" && !file.deleted && isLink(file.path): // kv render follows a link.
 			lesser.Note(command.EffectOverwrite, "symbolic links are replaced with files", file.path)
-		case file.Revision != 0 && file.edited():
-			lesser.Note(command.EffectOverwrite, "local edits are discarded", file.path)
 		}
 	}
-	if f.watch {
-		warnOfEffects(f.cmd, lesser.Effects)
-	} else {
-		plan.Merge(lesser)
+	for _, e := range lesser.Effects {
+		if !f.watch {
+			plan.Add(e)
+		} else if !review.Allowed(f.cmd).Has(e.Kind) {
+			cliutil.Warner(f.cmd)(e.String())
+		}
 	}
 	return plan
 }
 
 // mirrorOmits reports whether a file that the given cluster has not supplied loses values because of a mirror's gaps.
-func (f *follower) mirrorOmits(file replacedFile, cluster string) bool {
+func (f *fileSync) mirrorOmits(file replacedFile, cluster string) bool {
 	return slices.ContainsFunc(f.layers, func(l *layer) bool {
 		switch {
 		case l.gaps == nil:

@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/holdfast-db/holdfast/feature/delivery/keydir"
 	"github.com/holdfast-db/holdfast/feature/delivery/origin"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 )
@@ -33,24 +34,32 @@ type savedFile struct {
 	Modified   time.Time
 	Contents   []byte // or the target of a link
 	Attributes map[string]string
+
+	stamp keydir.Stamp // is not stored
+}
+
+func (f savedFile) equal(g savedFile) bool {
+	sameKind := f.Exists == g.Exists && f.Owned == g.Owned && f.Recreated == g.Recreated
+	sameMetadata := f.Mode == g.Mode && f.UID == g.UID && f.GID == g.GID && f.Modified.Equal(g.Modified)
+	return sameKind && sameMetadata && bytes.Equal(f.Contents, g.Contents) && maps.Equal(f.Attributes, g.Attributes)
 }
 
 // add saves the entries of dir that plan changes, and their parents, unless they are saved already.
-func (s savedFiles) add(dir string, plan filePlan) error {
+// It does not read the entries again that have not changed since an earlier call has added them to last.
+func (s savedFiles) add(dir string, plan filePlan, last savedFiles) error {
 	for _, name := range plan.names {
 		at, inDirectory := "", true
 		for segment := range strings.SplitSeq(name, "/") {
-			var file savedFile
 			at = filepath.Join(at, segment)
-			if inDirectory {
+			file, saved := s[at]
+			if !saved && inDirectory {
+				file = last[at]
 				if err := file.read(filepath.Join(dir, at)); err != nil {
 					return fmt.Errorf("cannot save the last good version: %w", err)
 				}
+				file.Owned = file.Exists && plan.owns != nil && plan.owns(at, file.Contents)
 			}
-			inDirectory, file.Owned = file.Mode.IsDir(), file.Exists && plan.owns != nil && plan.owns(at, file.Contents)
-			if _, saved := s[at]; !saved {
-				s[at] = file
-			}
+			s[at], inDirectory = file, file.Mode.IsDir()
 		}
 	}
 	return nil
@@ -64,15 +73,21 @@ func (s savedFiles) overlaid(older savedFiles) savedFiles {
 	return both
 }
 
+// read sets f to the entry at path. If f holds an earlier result for that path, it is read only if it has changed.
 func (f *savedFile) read(path string) error {
 	info, err := os.Lstat(path)
 	if errors.Is(err, fs.ErrNotExist) {
+		*f = savedFile{}
 		return nil
 	} else if err != nil {
 		return err
 	}
+	stamp := keydir.StampOf(info)
+	if stamp.Matches(f.stamp) {
+		return nil
+	}
 	owner := info.Sys().(*syscall.Stat_t)
-	*f = savedFile{Exists: true, Mode: info.Mode(), UID: int(owner.Uid), GID: int(owner.Gid), Modified: info.ModTime()}
+	*f = savedFile{Exists: true, Mode: info.Mode(), UID: int(owner.Uid), GID: int(owner.Gid), Modified: info.ModTime(), stamp: stamp}
 	switch f.Mode.Type() {
 	case fs.ModeSymlink:
 		target, err := os.Readlink(path)

@@ -1,11 +1,7 @@
 package filescmd
 
 import (
-	"cmp"
-	"errors"
 	"fmt"
-	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -13,7 +9,6 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/hooks"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/delivery/keydir"
 )
@@ -26,7 +21,7 @@ type filePlan struct {
 	all []string
 	// owns, unless nil, reports whether a key has given the named file these contents.
 	owns func(name string, contents []byte) bool
-	// stage creates, at path, a copy of the target as it would be after the write.
+	// stage makes path a copy of the target as it would be after the write.
 	stage func(path string) error
 }
 
@@ -54,14 +49,14 @@ func (p *puller) plan(records []command.Record, _ client.Meta) (filePlan, error)
 		}
 	}
 	if len(names) > 0 {
-		names = append(names, ".", keydir.OriginFile)
+		names = append(names, ".")
 	}
 	stage := func(path string) error {
 		if err := copyTree(realPath(p.writer.Dir), path); err != nil {
 			return err
 		}
 		w := p.writer.Clone()
-		w.Dir, w.Protect, w.Confirm, w.Warn = path, nil, nil, nil
+		w.Dir, w.Cache, w.Protect, w.Confirm, w.Warn = path, p.staged, nil, nil, nil
 		r, err := w.Write(records)
 		if err != nil {
 			return err
@@ -106,59 +101,4 @@ func realPath(path string) string {
 		return resolved
 	}
 	return filepath.Join(realPath(filepath.Dir(path)), filepath.Base(path))
-}
-
-// copyTree copies the directory from, if it exists. It omits special files, and those that a hook could not read either.
-func copyTree(from, to string) error {
-	return filepath.WalkDir(from, func(path string, e fs.DirEntry, err error) error {
-		copied := filepath.Join(to, strings.TrimPrefix(path, from))
-		switch {
-		case err != nil:
-		case e.IsDir() && (e.Name() == ".git" || strings.HasPrefix(e.Name(), hooks.StatePrefix)):
-			return fs.SkipDir
-		case e.IsDir():
-			err = os.MkdirAll(copied, 0o700)
-		case e.Type() == fs.ModeSymlink:
-			err = copyLink(path, copied, from, to)
-		case e.Type().IsRegular():
-			err = copyFile(path, copied)
-		}
-		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
-			return nil
-		}
-		return err
-	})
-}
-
-// copyLink copies a link in the tree from. It leads to the same place, or to that place's copy in the tree to.
-func copyLink(path, copied, from, to string) error {
-	target, err := os.Readlink(path)
-	if err != nil {
-		return err
-	}
-	if !filepath.IsAbs(target) {
-		target = filepath.Join(filepath.Dir(path), target)
-	}
-	if inside, err := filepath.Rel(from, filepath.Join(realPath(filepath.Dir(target)), filepath.Base(target))); err == nil && filepath.IsLocal(inside) {
-		target = filepath.Join(to, inside)
-	}
-	return os.Symlink(target, copied)
-}
-
-func copyFile(from, to string) error {
-	in, err := os.Open(from)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = in.Close() }()
-	info, err := in.Stat()
-	if err != nil {
-		return err
-	}
-	out, err := os.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL, info.Mode().Perm())
-	if err != nil {
-		return err
-	}
-	_, err = io.Copy(out, in)
-	return cmp.Or(err, out.Close())
 }

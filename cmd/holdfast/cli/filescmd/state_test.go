@@ -1,6 +1,7 @@
 package filescmd
 
 import (
+	"bytes"
 	"os"
 	"reflect"
 	"testing"
@@ -38,4 +39,69 @@ func TestKVPull_CompletesTheInterruptedStepOfTheStoredSample(t *testing.T) {
 	must(t, os.Mkdir(work+"/conf", 0o700), os.WriteFile(work+"/conf/v", []byte("half"), 0o600))
 	clitest.Run(t, "", pullWithHooks(work)...).WantResult(t, 1) // There are no keys.
 	wantFile(t, work+"/loaded", "1,")
+}
+
+// stateHistory returns states that differ in every way that a stateUpdate can express.
+func stateHistory() []installState {
+	large, small := savedFile{Exists: true, Contents: bytes.Repeat([]byte("x"), 5000)}, savedFile{Exists: true, Contents: []byte("1")}
+	return []installState{
+		{Copy: savedFiles{"large": large, "a": small, "b": small}, Known: keydir.Hashes{"a": {1}, "b": {1}}, Undo: savedFiles{"a": small}, Checks: true},
+		{Copy: savedFiles{"large": large, "a": {Exists: true, Mode: 0o640}}, Known: keydir.Hashes{"a": {2}}, Former: keydir.Former{"b": {Mode: 0o644}}},
+		{Step: loop.Reloading, Copy: savedFiles{"large": large, "c": small}, Reloads: true},
+	}
+}
+
+func openStateOf(t *testing.T, parent string, contents []byte) (store *hooks.State, state installState) {
+	t.Helper()
+	dir := hooks.StateDir(parent, "")
+	must(t, os.MkdirAll(dir, 0o700), os.WriteFile(dir+"/state", contents, 0o600))
+	store, err := hooks.OpenState(parent, "", &state)
+	must(t, err)
+	return store, state
+}
+
+// The sample must not be regenerated. It holds stateHistory as a whole value and two updates.
+func TestInstallState_ReadsTheStoredSampleWithUpdates(t *testing.T) {
+	parent, sample, states := t.TempDir(), clitest.ContentsOf("testdata/state-updates.gob"), stateHistory()
+	zeroed := append(bytes.Clone(sample[:len(sample)-100]), make([]byte, 100)...)
+	for name, c := range map[string]struct {
+		contents []byte
+		want     installState
+	}{
+		"whole":                   {sample, states[2]},
+		"zeros after the end":     {append(bytes.Clone(sample), make([]byte, 100)...), states[2]},
+		"the last update is cut":  {sample[:len(sample)-1], states[1]},
+		"the last update is torn": {zeroed, states[1]},
+	} {
+		store, got := openStateOf(t, parent, c.contents)
+		if !reflect.DeepEqual(got, c.want) {
+			t.Errorf("%s: got %+v", name, got)
+		}
+		if appended := store.Append(got.since(got)); appended != (name == "whole") {
+			t.Errorf("%s: Append returned %v", name, appended)
+		}
+		store.Close()
+	}
+}
+
+func TestInstallState_StaysWithinTwiceItsSize(t *testing.T) {
+	parent, states := t.TempDir(), stateHistory()
+	store, last := openStateOf(t, parent, clitest.ContentsOf("testdata/state.gob"))
+	defer store.Close()
+	whole := 0
+	for i := range 30 {
+		next := states[i%len(states)]
+		if !store.Append(next.since(last)) {
+			whole++
+			must(t, store.Save(next))
+		}
+		last = installState{}
+		must(t, hooks.ReadState(parent, "", &last))
+		if size := len(clitest.ContentsOf(store.Dir + "/state")); !reflect.DeepEqual(last, next) || size > 14_000 {
+			t.Fatalf("state %d takes %d bytes, and is %+v", i, size, last)
+		}
+	}
+	if whole > 10 {
+		t.Errorf("the whole state was saved %d times", whole)
+	}
 }

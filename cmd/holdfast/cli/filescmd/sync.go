@@ -28,11 +28,11 @@ func NewSyncCommand() *cobra.Command {
 lists the keys that differ and writes only those. With --prune, it also deletes
 the keys that have no file. Hidden files, editors' backups and .git are skipped.
 
-Each write is a check-and-set, so the command fails instead of overwriting a
-concurrent change. The changes are one transaction if they fit, and otherwise
-the command prints a warning. After an interruption, run it again.`,
+All changes are made in one revision, so readers see all of them or none. The
+command fails instead of overwriting a concurrent change. With --cas, it also
+fails if PREFIX has changed since the --dry-run that printed the revision.`,
 		Example: `  holdfast kv sync --dry-run --diff --prune ./config app/
-  holdfast kv sync --prune --reason "release 1.4" ./config app/`,
+  holdfast kv sync --prune --cas 56 --reason "release 1.4" ./config app/`,
 		Args: cliutil.Args(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			prefix, err := folderPrefix(args[1])
@@ -56,7 +56,7 @@ the command prints a warning. After an interruption, run it again.`,
 
 func addFilterFlags(cmd *cobra.Command, f *keydir.Filter) {
 	cmd.Flags().BoolVar(&f.Hidden, "hidden", false, "include names that begin with a dot, except .git")
-	cmd.Flags().Bool("allow-unmatched", false, "accept an --exclude pattern that matches no file and no key")
+	cmd.Flags().Bool("allow-unmatched", false, "accept an --exclude pattern that looks like a list, or like a path with the wrong root")
 	cmd.Flags().StringArrayVar(&f.Exclude, "exclude", nil, "`pattern` of names that are neither written nor deleted, such as '*.md'; can be repeated")
 }
 

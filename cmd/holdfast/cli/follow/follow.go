@@ -3,6 +3,7 @@
 package follow
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -13,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/display"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // Help is the part of the help that all commands that follow keys share.
@@ -62,12 +64,15 @@ type RetryWarner struct {
 }
 
 // Warn prints err, unless the last warning had the same cause. The text of an outage changes with its
-// duration and with the node that responds, so only its code counts.
+// duration and with the node that responds, so only its code counts, and the remedy if no node responds.
 func (r *RetryWarner) Warn(err error) {
 	text := cliutil.Explain(err)
 	cause := text
 	if cliutil.IsUnavailable(err) {
 		cause = cliutil.ErrorCode(err)
+	}
+	if cause == cliutil.CodeUnreachable {
+		cause = cliutil.Remedy(err)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -105,3 +110,17 @@ const StartTimeout = 30 * time.Second
 
 // RestartDelay is the time between the attempts to list the keys again.
 const RestartDelay = 250 * time.Millisecond
+
+// AwaitCluster calls try again, with a warning, while it finds no node available and timeout has not passed.
+func AwaitCluster(ctx context.Context, timeout time.Duration, w io.Writer, try func() error) error {
+	waiting := RetryWarner{Output: w, Prefix: "waiting for the cluster: "}
+	for deadline := time.Now().Add(timeout); ; retry.Sleep(ctx, RestartDelay) {
+		err := try()
+		unreachable, _ := errors.AsType[*client.UnreachableError](err)
+		misconfigured := unreachable != nil && unreachable.Misconfigured()
+		if !cliutil.IsUnavailable(err) || misconfigured || time.Now().After(deadline) || ctx.Err() != nil {
+			return err
+		}
+		waiting.Warn(err)
+	}
+}

@@ -6,13 +6,11 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"net/http"
 	"os"
 	"strings"
 	"sync"
 	"time"
 
-	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/delivery/loop"
@@ -125,7 +123,6 @@ func (r *Reporter) Close() {
 
 func (r *Reporter) run(ctx context.Context) {
 	for {
-		var err error
 		select {
 		case <-r.closed:
 			if r.flush(ctx, false) == nil {
@@ -133,17 +130,9 @@ func (r *Reporter) run(ctx context.Context) {
 			}
 			return
 		case <-r.changed:
-			err = r.flush(ctx, false)
+			_ = r.flush(ctx, false)
 		case <-time.After(reportInterval):
-			err = r.flush(ctx, r.ttl != "")
-		}
-		// A node of an earlier release lacks the route. It may be upgraded, but its log should not fill until then.
-		if e, ok := errors.AsType[*client.Error](err); ok && (e.Status == http.StatusNotFound || e.Status == http.StatusNotImplemented) {
-			select {
-			case <-r.closed:
-				return
-			case <-time.After(reportTTL):
-			}
+			_ = r.flush(ctx, r.ttl != "")
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"encoding/gob"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -26,6 +27,8 @@ var ErrInUse = errors.New("another holdfast command is using the state")
 type State struct {
 	Dir  string
 	lock *os.File
+	// size is the length of the valid part of the file, and whole that of its first value. See Append.
+	size, whole int
 }
 
 // OpenState locks the directory under parent that belongs to identity, and reads the last saved value, if any, into v.
@@ -42,7 +45,7 @@ func OpenState(parent, identity string, v any) (*State, error) {
 		}
 		return nil, problem.New("set --state-dir to a directory that this user can write", "cannot keep the last good version in %s: %w", s.Dir, err)
 	}
-	if err := ReadState(parent, identity, v); err != nil {
+	if err := s.read(v); err != nil {
 		s.Close()
 		return nil, problem.New("remove the file to continue without that version", "cannot read the last good version from %s: %w", s.file(), err)
 	}
@@ -57,8 +60,10 @@ func stateAt(parent, identity string) *State {
 }
 
 // ReadState is like OpenState, but neither creates nor locks the directory.
-func ReadState(parent, identity string, v any) error {
-	f, err := os.Open(stateAt(parent, identity).file())
+func ReadState(parent, identity string, v any) error { return stateAt(parent, identity).read(v) }
+
+func (s *State) read(v any) error {
+	f, err := os.Open(s.file())
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {
@@ -68,7 +73,16 @@ func ReadState(parent, identity string, v any) error {
 	if err := checkOwner(f); err != nil {
 		return err
 	}
-	return gob.NewDecoder(f).Decode(v)
+	data, err := io.ReadAll(f)
+	if err != nil {
+		return err
+	}
+	rest := bytes.NewReader(data)
+	if err := gob.NewDecoder(rest).Decode(v); err != nil {
+		return err
+	}
+	s.whole = len(data) - rest.Len()
+	return s.readUpdates(data, v)
 }
 
 func checkOwner(f *os.File) error {
@@ -103,8 +117,10 @@ func (s *State) Save(v any) error {
 		err = atomicfile.Write(s.file(), s.file()+".new", data.Bytes(), 0o600)
 	}
 	if err != nil {
+		s.size = 0
 		return fmt.Errorf("cannot save the last good version: %w", err)
 	}
+	s.size, s.whole = data.Len(), data.Len()
 	return nil
 }
 

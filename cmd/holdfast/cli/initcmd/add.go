@@ -182,8 +182,8 @@ func (f *addFlags) rewriteLearner(cmd *cobra.Command, n node, next config, text 
 		if err := c.checkNew(n, command.RoleVoter); err != nil { // like a voter, it may have a member's name
 			return err
 		}
-		cliutil.Warner(cmd)(fmt.Sprintf("this moves the existing learner %s from %s; without its data directory, it also needs %s",
-			n.Name, next.Client(), f.renewCommand(n.Name)))
+		cliutil.Warnf(cmd, "this moves the existing learner %s from %s; without its data directory, it also needs %s",
+			n.Name, next.Client(), f.renewCommand(n.Name))
 		next.node, keys = n, addressKeys
 	} else if next.node != n || next.Site != f.site || f.site == c.home() {
 		return problem.New("choose another name", "%s is a voter at %s in site %s, and can return as a learner only there, after a promotion of another site",
@@ -209,7 +209,7 @@ func (f *addFlags) rewriteLearner(cmd *cobra.Command, n node, next config, text 
 func (f *addFlags) listInAdminFile(cmd *cobra.Command, c *cluster, added config) (advice string) {
 	switch changed, err := c.updateAdminFile(f.out, added); {
 	case err != nil:
-		cliutil.Warner(cmd)(fmt.Sprintf("cannot update the addresses in %s: %v", adminFile, err))
+		cliutil.Warnf(cmd, "cannot update the addresses in %s: %v", adminFile, err)
 	case changed:
 		return "\nOnce the node runs, load the cluster's new addresses:\n  . " + shellPath(f.out, adminFile) + "\n"
 	}

@@ -24,7 +24,6 @@ func adminEnv(dir, token string, voters []node) string {
 	return fmt.Sprintf(`# Load this file into your shell with the . command. Its token has all rights.
 export HOLDFAST_HTTP_ADDR='%s'
 export HOLDFAST_TOKEN=%s
-export HOLDFAST_STRICT=1
 # Change this path if you move the directory.
 export HOLDFAST_CA_FILE=%s
 `, strings.Join(addresses, ","), token, cliutil.ShellQuote(filepath.Join(dir, caFile)))
@@ -70,7 +69,7 @@ func (c *cluster) adminAddresses(listed []string, added config) []string {
 	rankOf := func(n config) int {
 		s, _ := c.member(n.Name)
 		switch {
-		case s.Role.MayVote() && s.Address == n.Peer() && s.State != "unreachable":
+		case s.Role.MayVote() && s.Address == n.Peer() && s.State != command.ReplicaUnreachable:
 			return runningVoter
 		case n.Role.MayVote() && n.Site == c.home():
 			return absentVoter

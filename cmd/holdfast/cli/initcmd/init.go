@@ -36,8 +36,8 @@ func NewCommand() *cobra.Command {
 		Short: "Write the configuration of a new, secure cluster",
 		Long: `Write a directory for each voter of a new cluster, with its configuration and
 secrets, and DIR/admin.env for your shell. Copy each directory to its host, and
-run holdfast agent --config there. The cluster has TLS on both ports, ACLs that
-deny by default, and strict mode.
+run holdfast agent --config there. The cluster has TLS on both ports, and ACLs
+that deny by default.
 
 HOST is an IP address or a host name. The client port is 8501 and the peer port
 is 8300, unless you write NAME=HOST:CLIENT_PORT:PEER_PORT.

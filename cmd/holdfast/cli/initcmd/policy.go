@@ -2,39 +2,24 @@ package initcmd
 
 import (
 	"context"
-	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/command/keyrecord"
 	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 // wantedPolicy returns the site policy that the flags ask for, or nil.
 func (f *addFlags) wantedPolicy() (*command.SitePolicy, error) {
-	all := slices.Concat(f.prefixes, f.writePrefixes)
-	if len(all) == 0 {
+	if len(f.prefixes)+len(f.writePrefixes) == 0 {
 		return nil, nil
 	}
 	if f.edge == "" {
 		return nil, problem.New("use --edge, or restrict a learner's writes with holdfast sites set", "a learner holds all keys, so it takes no prefixes")
 	}
-	for _, prefix := range all {
-		if !strings.HasSuffix(prefix, "/") || strings.Contains(prefix, "/,") {
-			return nil, problem.New("give each prefix separately, as in --prefix config/", "%q is not a single prefix that ends with a slash", prefix)
-		}
-		if strings.Contains(prefix, "//") {
-			return nil, problem.New("check for a variable that is not set", "the prefix %q has an empty part", prefix)
-		}
-		if _, err := siterules.CheckPlaceholders(prefix); err != nil {
-			return nil, err
-		}
-	}
-	return &command.SitePolicy{Site: f.site, Prefixes: keyrecord.NewSubset(all...), WritePrefixes: f.writePrefixes, ReadOnly: len(f.writePrefixes) == 0}, nil
+	return siterules.NewEdgePolicy(f.site, f.prefixes, f.writePrefixes)
 }
 
 // prepareSite returns the policy under which a new node of the site will run, which may be nil for a learner. It
@@ -108,7 +93,7 @@ func (c *cluster) warnOfEmptyPrefixes(cmd *cobra.Command, site string, prefixes 
 	for _, prefix := range prefixes {
 		prefix = siterules.ExpandSite(prefix, site)
 		if n, _, err := c.Count(cmd.Context(), prefix); err == nil && n == 0 {
-			fmt.Fprintf(cmd.ErrOrStderr(), "warning: no key begins with %q yet; if that is a mistake, correct it with holdfast sites set %s\n", prefix, site)
+			cmd.PrintErrf("warning: no key begins with %q yet; if that is a mistake, correct it with holdfast sites set %s\n", prefix, site)
 		}
 	}
 }

@@ -60,12 +60,9 @@ func printBackupNeeds(w io.Writer, b *command.BackupSettings) {
 // printVerification explains how to check a new cluster, and what to keep.
 func printVerification(w io.Writer, dir string) {
 	fmt.Fprintf(w, `
-About 15 seconds after the last voter has started, enforce safeguards and verify
-the cluster:
+About 15 seconds after the last voter has started, verify the cluster:
   . %s
-  holdfast operator safeguards enforce
   holdfast doctor
-Consul's routes are exempt from safeguards.
 
 Keep a private copy of admin.env and tls-secret outside the cluster. Each gives
 full access, and no backup contains them.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -27,8 +28,8 @@ func checkEmptyPrefix(cmd *cobra.Command, s *command.JobSpec) error {
 	givenEmpty := slices.Contains(flags.Args(), "") || empty("prefix") || empty("from-prefix")
 	// An unset variable leaves no trace if it is unquoted or ends an address.
 	deletes := (s.Mode == command.ModeMove && whole(s.From)) || (s.Prunes() && slices.ContainsFunc(s.To, whole))
-	if givenEmpty || (deletes && cliutil.Strict()) {
-		return objectTo(cmd, problem.New("check for an unset shell variable, or confirm with --all", "the prefix is empty, which means the whole store"))
+	if deletes || (givenEmpty && (whole(s.From) || slices.ContainsFunc(s.To, whole))) {
+		return cliutil.Doubt(cmd, problem.New("check for an unset shell variable, or confirm with --all", "the prefix is empty, which means the whole store"))
 	}
 	return nil
 }
@@ -40,9 +41,8 @@ func checkExcepts(cmd *cobra.Command, c *client.Client, spec *command.JobSpec) e
 		return nil
 	}
 	job, err := c.StartJob(cmd.Context(), remotecopy.PreviewOf(spec))
-	if spec.Kind == command.JobMirror && spec.ID != "" && errors.Is(err, command.ErrMirrored) { // It may take the mirror over.
-		return objectTo(cmd, problem.New("check its spelling, and confirm with --allow-unmatched",
-			"cannot check whether --except matches any key, because the target is already a mirror"))
+	if spec.Kind == command.JobMirror && spec.ID != "" && errors.Is(err, command.ErrMirrored) { // It may take the mirror over, and has no preview.
+		return checkMalformed(cmd, spec, spec.Except)
 	}
 	if errors.Is(err, command.ErrInvalidJob) || errors.Is(err, command.ErrMirrored) {
 		return nil // The job reports these, unless they concern only its preview.
@@ -52,39 +52,54 @@ func checkExcepts(cmd *cobra.Command, c *client.Client, spec *command.JobSpec) e
 	return cmp.Or(c.EndJob(context.WithoutCancel(cmd.Context()), job.ID, false), checkUnmatched(cmd, spec, job.Unmatched))
 }
 
-// checkUnmatched requires --allow-unmatched for the given prefixes of spec.Except, because a misspelled one copies secrets.
+// checkUnmatched examines the prefixes of spec.Except that match no key. Such a prefix may be a precaution, so a script
+// continues unless it is malformed.
 func checkUnmatched(cmd *cobra.Command, spec *command.JobSpec, unmatched []string) error {
 	if len(unmatched) == 0 || cliutil.AllSet(cmd, "allow-unmatched") {
 		return nil
 	}
-	return objectTo(cmd, problem.New("check its spelling, repeat --except for each prefix, or confirm with --allow-unmatched",
-		"--except %q matches no key that could be read on either side", spec.From.Prefix+unmatched[0]))
+	if err := checkMalformed(cmd, spec, unmatched); err != nil {
+		return err
+	}
+	finding := fmt.Sprintf("--except %q matches no key that could be read on either side", spec.From.Prefix+unmatched[0])
+	if cliutil.Attended(cmd) {
+		return cliutil.Doubt(cmd, problem.New("check its spelling, or confirm with --allow-unmatched", "%s", finding))
+	}
+	cmd.PrintErrln("note:", finding)
+	return nil
 }
 
-// objectTo is like cliutil.WarnOrRefuse, but lets a dry run continue, and stops a person, for whom a warning would come too late.
-func objectTo(cmd *cobra.Command, mistake error) error {
-	switch {
-	case cliutil.AllSet(cmd, "dry-run"):
-		cliutil.Warner(cmd)(mistake.Error())
-		return nil
-	case cliutil.Attended(cmd):
-		return mistake
+// checkMalformed refuses an excluded prefix that is really a list, or that has a slash where keys have none.
+func checkMalformed(cmd *cobra.Command, spec *command.JobSpec, excepts []string) error {
+	for _, except := range excepts {
+		prefix := spec.From.Prefix + except
+		isPath := spec.From.System == "" && strings.HasPrefix(strings.TrimPrefix(prefix, "."), "/")
+		if strings.ContainsAny(except, ", ") || strings.Contains(prefix, "//") || isPath {
+			return cliutil.Doubt(cmd, problem.New("repeat --except for each prefix, write it as the keys begin, or confirm with --allow-unmatched",
+				"--except %q matches no key that could be read on either side", prefix))
+		}
 	}
-	return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), mistake)
+	return nil
 }
 
 // warnOfEmptySource reports a prefix without keys.
 func warnOfEmptySource(cmd *cobra.Command, prefix string) {
 	if prefix != "" {
-		cliutil.Warner(cmd)(fmt.Sprintf("found no key that begins with %q; check the prefix", prefix))
+		cliutil.Warnf(cmd, "found no key that begins with %q; check the prefix", prefix)
 	}
 }
 
-// warnOfUnfinishedSource warns if a prefix of this cluster belongs to a mirror that lacks keys.
-func warnOfUnfinishedSource(cmd *cobra.Command, c *client.Client, prefix string) {
+// noteUnfinishedSource adds an effect to the plan of a send whose source in this cluster is a mirror that lacks keys.
+func noteUnfinishedSource(cmd *cobra.Command, c *client.Client, spec *command.JobSpec, plan *command.Plan) {
+	if !spec.From.Local() || spec.Kind != command.JobSend || len(spec.Keys) > 0 { // A mirror gets the keys later, and a list reports them.
+		return
+	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), cliutil.LookupTimeout)
 	defer cancel()
-	if _, meta, _ := c.Count(ctx, prefix, client.Stale()); meta.UnfinishedMirror {
-		cliutil.Warner(cmd)(fmt.Sprintf("the copy may be partial, because a mirror has not copied all keys under %q; see holdfast copy mirrors", prefix))
+	if _, meta, _ := c.Count(ctx, spec.From.Prefix, client.Stale()); meta.UnfinishedMirror {
+		plan.Add(command.Effect{
+			Kind:    command.EffectOverwrite,
+			Summary: fmt.Sprintf("the copy may be partial, because a mirror has not copied all keys under %q; see holdfast copy mirrors", spec.From.Prefix),
+		})
 	}
 }

@@ -24,8 +24,8 @@ type compareSide struct {
 	store     remotecopy.Store
 }
 
-// NewCompareCommand returns the command "holdfast copy compare".
-func NewCompareCommand() *cobra.Command {
+// newCompareCommand returns the command "holdfast copy compare".
+func newCompareCommand() *cobra.Command {
 	var (
 		f              jobFlags
 		a, b           compareSide
@@ -43,9 +43,8 @@ snapshot file, a key export, or a Consul or etcd snapshot. Two nodes of the same
 cluster are read at the same revision. --token and --ca-file apply to each
 Holdfast side that has no token or CA of its own.
 
-A key that ends with its session differs from a permanent key. The command only
-warns of this if the permanent key belongs to a mirror, or if it runs in a script
-outside strict mode.
+A key that ends with its session differs from a permanent key. They count as
+equal only if the permanent key belongs to a mirror.
 
 ` + endpointHelp,
 		Example: `  holdfast copy compare here https://other:8501 --prefix app/ --b-token-file token
@@ -101,19 +100,7 @@ outside strict mode.
 				d.report.notice("note: A and B are the same, so the keys are compared with themselves")
 			}
 
-			var outlived []string
-			d.AcceptsOutlived = func(key string, mirrored bool) bool {
-				if !mirrored && cliutil.MustConfirm(cmd, false) {
-					return false
-				}
-				outlived = append(outlived, a.endpoint.Prefix+key)
-				return true // Scripts of earlier releases verify permanent copies of such keys.
-			}
-			err := d.run(cmd.Context())
-			if len(outlived) > 0 {
-				cliutil.Warner(cmd)("these keys count as equal, but end with their session on one side only: " + cliutil.Some(outlived, cliutil.NamesShown))
-			}
-			return err
+			return d.run(cmd.Context())
 		},
 	}
 

@@ -17,7 +17,6 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/review"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/copying/remotecopy"
-	"github.com/holdfast-db/holdfast/feature/copying/remotecopy/jobs"
 	"github.com/holdfast-db/holdfast/feature/delivery/origin"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
@@ -39,25 +38,15 @@ func destructiveAction(s *command.JobSpec) string {
 	return ""
 }
 
-// releasedJobFlags lists the flags with which earlier releases confirmed the effects of a job.
-var releasedJobFlags = review.Released{
-	"force":          {command.EffectMassDelete, command.EffectOverwrite, command.EffectBreakLock, command.EffectLifetime},
-	"all":            nil,
-	"allow-empty":    nil,
-	"allow-foreign":  {command.EffectMismatch},
-	"allow-wider":    {command.EffectExpose, command.EffectMismatch},
-	"allow-narrower": {command.EffectWithdraw, command.EffectWeakenBackup},
-}
-
-// aliasMassDelete lets --all accept the keys beside a prefix such as "app", and --allow-empty those outside the prefix of an
+// acceptMassDelete lets --all accept the keys beside a prefix such as "app", and --allow-empty those outside the prefix of an
 // export. Elsewhere these flags have their own meaning, and must not accept the deletions of a partial source.
-func aliasMassDelete(cmd *cobra.Command, spec *command.JobSpec, plan command.Plan) {
+func acceptMassDelete(cmd *cobra.Command, spec *command.JobSpec, plan command.Plan) {
 	endsInName := func(e command.Endpoint) bool { return e.Prefix != "" && !strings.HasSuffix(e.Prefix, "/") }
 	if endsInName(spec.From) || slices.ContainsFunc(spec.To, endsInName) {
-		review.AddFlags(cmd, review.Released{"all": {command.EffectMassDelete}})
+		review.AcceptWith(cmd, "all", command.EffectMassDelete)
 	}
 	if slices.ContainsFunc(plan.Effects, func(e command.Effect) bool { return e.Kind == command.EffectMassDelete && e.Required }) {
-		review.AddFlags(cmd, review.Released{"allow-empty": {command.EffectMassDelete}})
+		review.AcceptWith(cmd, "allow-empty", command.EffectMassDelete)
 	}
 }
 
@@ -68,11 +57,6 @@ func (f *jobFlags) confirm(cmd *cobra.Command, spec *command.JobSpec, plan comma
 		return nil, err
 	}
 	spec.AllowEmpty = spec.AllowEmpty && spec.DeletesAbsent()
-	if hasEarlierName(cmd) { // Under these names, releases only warned of exposed keys.
-		for i, e := range plan.Effects {
-			plan.Effects[i].Required = e.Required && e.Kind != command.EffectExpose
-		}
-	}
 
 	var action string
 	if cliutil.MustConfirm(cmd, f.yes) {
@@ -96,12 +80,12 @@ func (f *jobFlags) confirm(cmd *cobra.Command, spec *command.JobSpec, plan comma
 		foregroundSend := spec.Kind == command.JobSend && spec.ID == "" && !f.detach
 		if allEqual && !f.dryRun && spec.Overwrites() && foregroundSend {
 			done := command.JobProgress{State: command.JobDone, Counts: found, Seconds: time.Since(began).Seconds()}
-			job := command.Job{JobSpec: command.JobSpec{Kind: spec.Kind, Mode: spec.Mode}, Created: began, JobProgress: done}
+			job := command.Job{Kind: spec.Kind, Mode: spec.Mode, Created: began, JobProgress: done}
 			return nil, newJobReport(cmd, &f.conn, spec, f.quiet).summary(job)
 		}
 	}
 
-	aliasMassDelete(cmd, spec, plan)
+	acceptMassDelete(cmd, spec, plan)
 	ctx, err := review.Confirm(cmd, plan, action)
 	if err != nil || f.dryRun {
 		return nil, err
@@ -145,15 +129,10 @@ func (f *jobFlags) lateChanges(cmd *cobra.Command, spec *command.JobSpec, shown 
 			late = append(late, spec.To[k.Target].Prefix+k.Key)
 		}
 	}
-	if err := preview(r); err != nil && err != cliutil.ErrNo && !predatesPreviews(err, &comparison) {
+	if err := preview(r); err != nil && err != cliutil.ErrNo {
 		return nil, err
 	}
 	return late, nil
-}
-
-// hasEarlierName reports whether cmd was called by a superseded name, such as "send" for "copy send".
-func hasEarlierName(cmd *cobra.Command) bool {
-	return cmd.CommandPath() != cmd.Root().Name()+" "+cliutil.CurrentName(cmd)
 }
 
 // listChanges prints the changes that a job would make, and returns their totals.
@@ -164,24 +143,10 @@ func (f *jobFlags) listChanges(cmd *cobra.Command, spec *command.JobSpec, previe
 	if !f.dryRun { // standard output is for the results of the job itself
 		r.out, r.json = bufio.NewWriter(cmd.ErrOrStderr()), false
 	}
-	switch err := preview(r); {
-	case err == nil, err == cliutil.ErrNo:
-	case !predatesPreviews(err, &comparison):
+	if err := preview(r); err != cliutil.ErrNo {
 		return r.counts, err
-	case f.dryRun:
-		return r.counts, problem.New("upgrade the cluster, or list the differences with holdfast copy compare",
-			"--dry-run needs a newer node: this one is too old to preview a job")
-	default:
-		r.notice("the node is too old to preview the changes; holdfast copy compare lists the differences")
 	}
 	return r.counts, nil
-}
-
-// predatesPreviews reports whether err comes from a node that does not support previews. Such a
-// node treats the preview as a plain comparison, which has no mode and only one target.
-func predatesPreviews(err error, preview *command.JobSpec) bool {
-	reason, targets := command.ReasonOf(err), len(preview.To)
-	return reason == command.ReasonModeWithoutSend || (reason == command.ReasonTooManyTargets && targets > 1 && targets <= jobs.MaxTargets)
 }
 
 // runComparison runs the report's comparison as a job on the cluster, prints the results, and

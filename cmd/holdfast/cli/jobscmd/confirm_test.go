@@ -3,7 +3,6 @@ package jobscmd
 import (
 	"encoding/json"
 	"net/http"
-	"strconv"
 	"strings"
 	"testing"
 
@@ -40,7 +39,7 @@ func newJobStub(t *testing.T, differences []command.KeyResult) *clitest.StubNode
 	})
 }
 
-func TestImportOnce_FailsIfTheFinalComparisonBreaksTheModesPromise(t *testing.T) {
+func TestMigrateOnce_FailsIfTheFinalComparisonBreaksTheModesPromise(t *testing.T) {
 	lacking := command.KeyResult{Key: "k", Outcome: command.OutcomeDifferent, From: &command.KeyVersion{}}
 	extra := command.KeyResult{Key: "k", Outcome: command.OutcomeDifferent, To: &command.KeyVersion{}}
 	for _, c := range []struct {
@@ -52,36 +51,9 @@ func TestImportOnce_FailsIfTheFinalComparisonBreaksTheModesPromise(t *testing.T)
 		{"keep", lacking, 1}, {"keep", extra, 0}, {"move", extra, 0},
 	} {
 		newJobStub(t, []command.KeyResult{c.difference})
-		force := "--force=" + strconv.FormatBool(c.mode == "repair" || c.mode == "overwrite") // The stub expects no preview.
-		r := clitest.Run(t, "", "import", "--from", "here/a/", "--prefix", "b/", "--once", "--mode", c.mode, force)
+		r := clitest.Run(t, "", "migrate", "from", "here/a/", "--prefix", "b/", "--once", "--mode", c.mode)
 		if r.Status != c.status || strings.Contains(r.Out, "different a/k") != (c.status == 1) {
 			t.Errorf("%s with %+v: %+v", c.mode, c.difference, r)
 		}
-	}
-}
-
-func TestDryRun_SaysThatTheNodeIsTooOld(t *testing.T) {
-	for _, message := range []string{"only a send has a mode, a list of keys, or revisions", "a job has one target, a send up to 16"} {
-		clitest.NewStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
-			if r.URL.Path == "/v1/plan/jobs" {
-				return json.NewEncoder(w).Encode(command.Plan{}) == nil
-			}
-			w.Header().Set("Content-Type", "application/json")
-			w.WriteHeader(http.StatusBadRequest)
-			return json.NewEncoder(w).Encode(map[string]string{"Error": command.ErrInvalidJob.Code, "Message": message}) == nil
-		})
-		clitest.Run(t, "", "send", "a/", "--to", "here/b/", "--to", "here/c/", "--dry-run").WantError(t, "--dry-run needs a newer node")
-	}
-}
-
-func TestShowPreview_LetsTheQuestionFollowAtAnOldNode(t *testing.T) {
-	var said strings.Builder
-	cmd := NewSendCommand()
-	cmd.SetErr(&said)
-	_, err := new(jobFlags).listChanges(cmd, &command.JobSpec{}, func(*jobReport) error {
-		return command.ErrInvalidJob.Because(command.ReasonModeWithoutSend)
-	})
-	if err != nil || !strings.Contains(said.String(), "too old to preview") {
-		t.Errorf("got %v and %q", err, said.String())
 	}
 }

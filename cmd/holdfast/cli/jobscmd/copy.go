@@ -17,5 +17,5 @@ func NewCopyCommand() *cobra.Command {
 To copy keys within a cluster, use "holdfast kv cp". To move from or to Consul
 or etcd, use "holdfast migrate".`,
 	}
-	return cliutil.Group(cmd, NewSendCommand(), NewMirrorCommand(), NewMirrorsCommand(), NewCompareCommand(), NewJobsCommand())
+	return cliutil.Group(cmd, newSendCommand(), newMirrorCommand(), newMirrorsCommand(), newCompareCommand(), newJobsCommand())
 }

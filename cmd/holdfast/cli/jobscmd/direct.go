@@ -50,7 +50,7 @@ type directTask struct {
 }
 
 func (f *jobFlags) newDirectTask(cmd *cobra.Command) *directTask {
-	d := &directTask{flags: f, source: f.spec.From, began: time.Now(), Task: remotecopy.Task{Spec: f.spec, Counter: &remotecopy.Counter{}}}
+	d := &directTask{flags: f, source: f.spec.From, began: time.Now(), Spec: f.spec, Counter: &remotecopy.Counter{}}
 	d.report = newJobReport(cmd, &f.conn, &d.Spec, f.quiet)
 	d.Counter.Each = func(r command.KeyResult) { _ = d.report.result(r) } // the summary reports the error
 	d.network = remotecopy.Network{Limits: remotecopy.NewLimit(f.spec.Rate), Count: d.Counter.Wire, Reason: f.spec.Reason}
@@ -143,21 +143,8 @@ func (d *directTask) effects(ctx context.Context) (plan command.Plan, err error)
 	}
 	task := d.Task
 	task.Spec.From = d.source
-	if err := task.Effects(ctx, &plan, planKeys, d.file); err != nil || len(plan.Effects) == 0 {
-		return plan, err
-	}
-	stores := slices.Clone(d.Spec.To)
-	if d.file == nil {
-		stores = append(stores, d.source)
-	}
-	if i := slices.IndexFunc(stores, command.Endpoint.Local); i >= 0 { // The plan of an empty change says whether the cluster enforces safeguards.
-		empty, err := planKeys(ctx, command.BulkChange{Prefix: stores[i].Prefix})
-		plan.Merge(empty)
-		if err != nil {
-			plan.Unchecked = err.Error()
-		}
-	}
-	return plan, nil
+	err = task.Effects(ctx, &plan, planKeys, d.file)
+	return plan, err
 }
 
 // perform runs a task, and prints its summary.
@@ -172,9 +159,8 @@ func (d *directTask) perform(ctx context.Context, t *remotecopy.Task, r *jobRepo
 	}
 	counts := t.Counter.Counts()
 	counts.WireBytes = d.Counter.Counts().WireBytes
-	return r.summary(command.Job{JobSpec: command.JobSpec{Kind: t.Spec.Kind, Mode: t.Spec.Mode}, Created: d.began, JobProgress: command.JobProgress{
-		State: command.JobDone, Counts: counts, Seconds: time.Since(d.began).Seconds(), Notes: d.notes,
-	}})
+	return r.summary(command.Job{Kind: t.Spec.Kind, Mode: t.Spec.Mode, Created: d.began,
+		State: command.JobDone, Counts: counts, Seconds: time.Since(d.began).Seconds(), Notes: d.notes})
 }
 
 // retryRemote implements remotecopy.Retry. It retries remote errors for up to directRetryTimeout.
@@ -185,7 +171,7 @@ func (d *directTask) retryRemote(ctx context.Context, do func() error) error {
 			return err
 		}
 		if !d.report.json && !d.waited.Swap(true) {
-			_, _ = fmt.Fprintln(d.report.cmd.ErrOrStderr(), "retrying for up to a minute:", cliutil.Printable(err.Error()))
+			d.report.cmd.PrintErrln("retrying for up to a minute:", cliutil.Printable(err.Error()))
 		}
 		if !retry.Sleep(ctx, time.Second) {
 			return ctx.Err()
@@ -228,12 +214,12 @@ func (d *directTask) openFile(cmd *cobra.Command, path, prefix, under string) (r
 	}
 	d.closers = append(d.closers, func() { _ = f.Close() })
 	d.probes = append(d.probes, func(except string) bool {
-		all := foreign.Names{Scope: command.Scope{Prefix: prefix}, Under: under}
+		all := foreign.Names{Prefix: prefix, Under: under}
 		_, found := keyfile.FindKey(f, all, func(key string) bool { return strings.HasPrefix(key, except) })
 		return found
 	})
 
-	names := foreign.Names{Scope: command.Scope{Prefix: prefix, Except: d.Spec.Except}, Under: under}
+	names := foreign.Names{Prefix: prefix, Except: d.Spec.Except, Under: under}
 	var partial *keyfile.PartialError
 	spool, err := remotecopy.NewSpool("", func(add func(remotecopy.Item) error) error {
 		var first, last string

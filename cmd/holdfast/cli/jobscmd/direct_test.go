@@ -38,9 +38,9 @@ func TestBackupRequire_AppliesToCommandsThatSkipWrites(t *testing.T) {
 	clitest.Succeed(t, "snapshot", "save", "s2")
 	clitest.Succeed(t, "kv", "sync", "d", "t/", "--dry-run")
 	for _, line := range []string{
-		"kv sync d t/", "kv load doc.json t/", "kv edit t/k", "journal recover aside --yes",
+		"kv sync d t/", "kv load doc.json t/", "kv edit t/k", "backup journal recover aside --yes",
 		"undo t/ --yes --rev " + revision, "undo t/ --yes --rev " + revision + " --resume " + revision, "restore --from s --prefix t/ --yes",
-		"compare s here --prefix t/ --repair a-to-b --yes", "send other/ --file s2 --to here/t/",
+		"copy compare s here --prefix t/ --repair a-to-b --yes", "copy send other/ --file s2 --to here/t/",
 	} {
 		if r := clitest.Run(t, "", strings.Fields(line)...); r.Status == 0 || !strings.Contains(r.Err, "not journaled") {
 			t.Errorf("%s: %+v", line, r)

@@ -27,18 +27,18 @@ func TestParseEndpoint_Prefixes(t *testing.T) {
 // None of these commands contacts a server.
 func TestTransferCommands_RejectInvalidJobs(t *testing.T) {
 	for args, want := range map[string]string{
-		"send a/":                                       "--to is missing",
-		"send a/ --to here/b --except x/":               `"x/" in --except is not under "a/"`,
-		"send a/ --to here/b --keys -":                  "lists no keys",
-		"send a/ --to here/b --to-token 1 --to-token 2": "2 times for 1",
-		"send a/ --to here/b --file - --mode move":      "a file is sent directly",
-		"send a/ --to here/b --file - --mode merge":     "use keep, overwrite",
-		"send a/ --to here/b --file - --mode repair":    "it is empty",
-		"mirror a/ --to here/b --from here/c":           "one other store",
-		"compare here backup.snap --repair a-to-b":      "cannot be repaired",
-		"compare here here/b --repair yes":              "invalid --repair direction",
-		"import --from here/b --mode overwrite":         "--once",
-		"export app/":                                   "holdfast kv export",
+		"copy send a/":                                       "--to is missing",
+		"copy send a/ --to here/b --except x/":               `"x/" in --except is not under "a/"`,
+		"copy send a/ --to here/b --keys -":                  "lists no keys",
+		"copy send a/ --to here/b --to-token 1 --to-token 2": "2 times for 1",
+		"copy send a/ --to here/b --file - --mode move":      "a file is sent directly",
+		"copy send a/ --to here/b --file - --mode merge":     "use keep, overwrite",
+		"copy send a/ --to here/b --file - --mode repair":    "it is empty",
+		"copy mirror a/ --to here/b --from here/c":           "one other store",
+		"copy compare here backup.snap --repair a-to-b":      "cannot be repaired",
+		"copy compare here here/b --repair yes":              "invalid --repair direction",
+		"migrate from here/b --mode overwrite":               "--once",
+		"migrate to here/b a/ c/":                            "usage: holdfast migrate to STORE",
 	} {
 		t.Run(args, func(t *testing.T) {
 			clitest.Run(t, "", append(strings.Fields(args), "--http-addr", "unix://"+t.TempDir()+"/none")...).WantError(t, want)
@@ -50,7 +50,7 @@ func TestTransferCommands_RejectQueriesAndPatternsAsPrefixes(t *testing.T) {
 	if e, err := parseEndpoint("consul://a:8500/?dc=east", "", route.Given{}); err == nil {
 		t.Errorf("a query is taken as %q", e.Prefix)
 	}
-	if f := (jobFlags{except: []string{"secret/*"}}); f.complete(NewSendCommand()) == nil {
+	if f := (jobFlags{except: []string{"secret/*"}}); f.complete(newSendCommand()) == nil {
 		t.Errorf("a pattern is taken as %q", f.spec.Except)
 	}
 }

@@ -9,37 +9,34 @@ import (
 
 func TestTransferCommands_RejectFlagsThatDoNotApply(t *testing.T) {
 	for args, want := range map[string]string{
-		"send a/ --to here/b --to-token x":                             "--to-token",
-		"send a/ --to http://a.invalid:1 --to-tls-server-name x":       "--to-tls-server-name",
-		"send a/ --to here/b --to-token x --to-token-file f":           "--to-token-file",
-		"send a/ --to here/b --dry-run --detach":                       "--dry-run",
-		"mirror a/ --to here/b --from-token x":                         "--from-token",
-		"mirror a/ --from here/b --to-token x":                         "--to-token",
-		"mirror a/ --to here/b --owner-ca-file f":                      "--forward",
-		"mirror a/ --to here/b --owner a.invalid:1/other/":             "--owner",
-		"mirror a/ --to here/b --owner here":                           "--owner",
-		"import --from backup.snap --from-token x":                     "--from-token",
-		"import --from here/a/ --from-prefix b/":                       "--from-prefix",
-		"import --from here/a/ --once --replace":                       "--replace",
-		"compare here/a/ here/b/ --prefix c/":                          "--prefix",
-		"compare here here/b/ --reason why":                            "--reason",
-		"compare here here/b/ --dry-run":                               "--dry-run",
-		"compare here b.snap --b-token x":                              "--b-token",
-		"compare a.snap b.snap --rate 1MiB":                            "--rate",
-		"compare a.snap b.snap --stale":                                "--stale",
-		"compare here etcd://a.invalid:1 --b-tls-server-name a.server": "--b-tls-server-name",
+		"copy send a/ --to here/b --to-token x":                             "--to-token",
+		"copy send a/ --to http://a.invalid:1 --to-tls-server-name x":       "--to-tls-server-name",
+		"copy send a/ --to here/b --to-token x --to-token-file f":           "--to-token-file",
+		"copy send a/ --to here/b --dry-run --detach":                       "--dry-run",
+		"copy mirror a/ --to here/b --from-token x":                         "--from-token",
+		"copy mirror a/ --from here/b --to-token x":                         "--to-token",
+		"copy mirror a/ --to here/b --owner-ca-file f":                      "--forward",
+		"copy mirror a/ --to here/b --owner a.invalid:1/other/":             "--owner",
+		"copy mirror a/ --to here/b --owner here":                           "--owner",
+		"migrate from backup.snap --from-token x":                           "--from-token",
+		"migrate from here/a/ --from-prefix b/":                             "--from-prefix",
+		"migrate from here/a/ --once --replace":                             "--replace",
+		"copy compare here/a/ here/b/ --prefix c/":                          "--prefix",
+		"copy compare here here/b/ --reason why":                            "--reason",
+		"copy compare here here/b/ --dry-run":                               "--dry-run",
+		"copy compare here b.snap --b-token x":                              "--b-token",
+		"copy compare a.snap b.snap --rate 1MiB":                            "--rate",
+		"copy compare a.snap b.snap --stale":                                "--stale",
+		"copy compare here etcd://a.invalid:1 --b-tls-server-name a.server": "--b-tls-server-name",
 	} {
 		t.Run(args, func(t *testing.T) { clitest.WithoutNode(t, strings.Fields(args)...).WantError(t, want) })
 	}
 }
 
-func TestTransferCommands_AcceptEmptyFlagsThatMeanTheDefault(t *testing.T) {
+func TestTransferCommands_AcceptFlagsThatMeanTheDefault(t *testing.T) {
 	for _, line := range []string{
-		"send a/ --to here/b --first-rev 0 --last-rev 0 --id= --mode=",
-		"send a/ --to here/b --to-token= --to-token-file= --to-ca-file=",
-		"mirror a/ --to here/b --from-token= --owner= --owner-ca-file=",
-		"import --from here/a/ --prefix b/ --from-prefix= --once",
-		"export a/ --to here/b --to-client-cert= --to-client-key=",
+		"copy send a/ --to here/b --first-rev 0 --last-rev 0",
+		"migrate from here/a/ --prefix b/ --from-prefix= --once",
 	} {
 		t.Run(line, func(t *testing.T) {
 			node := newJobStub(t, nil)

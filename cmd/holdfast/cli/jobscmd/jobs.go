@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// NewJobsCommand returns the command "holdfast copy jobs".
-func NewJobsCommand() *cobra.Command {
+// newJobsCommand returns the command "holdfast copy jobs".
+func newJobsCommand() *cobra.Command {
 	cmd := newJobsList()
 	cmd.Use, cmd.Short = "jobs", "Manage send, mirror and migration jobs"
 	cmd.Example = "  holdfast copy jobs"
@@ -111,45 +111,29 @@ func showJob(j *namedJob) error {
 			return err
 		}
 		for _, except := range j.Except {
-			fmt.Fprintf(j.cmd.ErrOrStderr(), "note: the job leaves out %q\n", j.From.Prefix+except)
+			j.cmd.PrintErrf("note: the job leaves out %q\n", j.From.Prefix+except)
 		}
 	}
 	return j.report(true).follow(j.c, j.ID, func(command.Job) bool { return true })
 }
 
 func newJobsSwitch() *cobra.Command {
-	var yes bool
-	cmd := jobCommand("switch", "Finish a mirror once in sync, and make its target writable", func(j *namedJob) error { return switchJob(j, yes) })
-	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
-	review.AddFlags(cmd, review.Released{"yes": {command.EffectBreakLock, command.EffectLifetime}})
+	cmd := jobCommand("switch", "Finish a mirror once in sync, and make its target writable", switchJob)
+	review.AddFlags(cmd)
+	cmd.Flags().Bool("yes", false, cliutil.YesHelp)
 	return cmd
 }
 
-func switchJob(j *namedJob, yes bool) error {
-	plan, err := client.DryRun(j.cmd.Context(), func(ctx context.Context) error {
+func switchJob(j *namedJob) error {
+	if err := review.Run(j.cmd, "", func(ctx context.Context) error {
 		_, err := j.c.SwitchJob(ctx, j.ID)
 		return err
-	})
-	if err != nil {
-		return err
-	}
-	ctx, err := review.Confirm(j.cmd, plan, "")
-	if err != nil {
-		return err
-	}
-	// A strict switchover also fails for a lock that is taken while it waits, unless such effects are accepted.
-	if cliutil.Strict() || cliutil.MustConfirm(j.cmd, yes) {
-		accepted := yes || len(review.Allowed(j.cmd)) > 0 || (len(plan.Effects) > 0 && cliutil.Attended(j.cmd))
-		_, err = j.c.SwitchJobStrictly(ctx, j.ID, accepted)
-	} else {
-		_, err = j.c.SwitchJob(ctx, j.ID)
-	}
-	if err != nil {
+	}); err != nil {
 		return err
 	}
 	r := j.report(true)
 	r.notice("waiting for writes to the source to stop and for both sides to be equal")
-	err = r.follow(j.c, j.ID, nil)
+	err := r.follow(j.c, j.ID, nil)
 	if err == nil {
 		r.notice("both sides are equal, and %v is now writable", j.To[0])
 	}
@@ -183,10 +167,8 @@ func newJobsResume() *cobra.Command {
 	})
 	cmd.Long = `Resume a paused or failed job, which then runs with your token. You can also
 give it new credentials or CA certificates for the other store.`
-	cmd.PreRunE = dropEmptyJobFlags
 	side.add(cmd, "remote")
 	cmd.Flags().StringVar(&ownerCA, "owner-ca-file", "", "`file` with the source's new CA certificates, for a mirror that forwards writes")
-	cliutil.IgnoreFlags(cmd, "force")
 	return cmd
 }
 
@@ -214,19 +196,15 @@ func newJobsEnd() *cobra.Command {
 	cmd.Long = `Stop and delete a job. The target of a mirror becomes writable in its current
 state, even if it is behind. To wait until it is in sync, use "holdfast copy jobs
 switch" instead.`
-	review.AddFlags(cmd, review.Released{allowPermanent: {command.EffectLifetime}})
+	review.AddFlags(cmd)
 	cmd.Flags().BoolVar(&force, "force", false, "end a mirror without contacting its target, which stays read-only")
 	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
 	return cmd
 }
 
 // end deletes the job. releases is true if that makes the target of a mirror writable.
-func (j *namedJob) end(ctx context.Context, releases, force bool) (err error) {
-	if releases && cliutil.Strict() {
-		err = j.c.EndJobStrictly(ctx, j.ID)
-	} else {
-		err = j.c.EndJob(ctx, j.ID, force)
-	}
+func (j *namedJob) end(ctx context.Context, releases, force bool) error {
+	err := j.c.EndJob(ctx, j.ID, force)
 	if err == nil && releases && j.To[0].System == "" {
 		noteReleasedLocks(j.cmd, j.LockPause, cmp.Or(j.Lag, &command.MirrorLag{}).Revision)
 	}

@@ -43,12 +43,7 @@ func NewMigrateCommand() *cobra.Command {
 		Long: `Migrate keys from or to a Consul or etcd cluster. A migration runs as a job,
 which "holdfast copy jobs" shows and switches over.`,
 	}
-	return cliutil.Group(cmd,
-		newMigrateFrom("from (STORE | FILE)", func(args []string) (string, error) { return args[0], checkStoreArgument(args[0]) }),
-		newMigrateTo("to STORE [PREFIX]", func(args []string) ([]string, string, error) {
-			return args[:1], strings.Join(args[1:], ""), checkStoreArgument(args[0])
-		}),
-	)
+	return cliutil.Group(cmd, newMigrateFrom(), newMigrateTo())
 }
 
 func checkStoreArgument(store string) error {
@@ -58,48 +53,13 @@ func checkStoreArgument(store string) error {
 	return nil
 }
 
-// NewImportCommand returns "holdfast import", the earlier form of "holdfast migrate from".
-func NewImportCommand() *cobra.Command {
-	var from string
-	cmd := newMigrateFrom("import --from (STORE | FILE)", func([]string) (string, error) {
-		if from == "" {
-			return "", problem.New("specify a store or a file, as in --from consul://host:8500", "--from is missing")
-		}
-		return from, nil
-	})
-	cmd.Args = func(cmd *cobra.Command, args []string) error {
-		if len(args) > 0 {
-			return problem.New("use holdfast migrate from STORE, or import a key export with holdfast kv import FILE",
-				"%s takes no arguments, got %d", cmd.CommandPath(), len(args))
-		}
-		return nil
-	}
-	cmd.Flags().StringVar(&from, "from", "", "store or file to import from")
-	return cmd
-}
-
-// NewExportCommand returns "holdfast export", the earlier form of "holdfast migrate to".
-func NewExportCommand() *cobra.Command {
-	var to []string
-	cmd := newMigrateTo("export [PREFIX] --to STORE", func(args []string) ([]string, string, error) {
-		if len(to) == 0 {
-			return nil, "", problem.New("specify a store, as in --to consul://host:8500, or use holdfast kv export to write a file", "--to is missing")
-		}
-		return to, strings.Join(args, ""), nil
-	})
-	cmd.Args = cliutil.Args(0, 1)
-	cmd.Flags().StringArrayVar(&to, "to", nil, "`store` to export to")
-	return cmd
-}
-
-// newMigrateFrom returns a command that migrates from the store or file that parse finds on the command line.
-func newMigrateFrom(use string, parse func(args []string) (from string, err error)) *cobra.Command {
+func newMigrateFrom() *cobra.Command {
 	var (
 		f                  migrateFlags
 		fromPrefix, prefix string
 	)
 	cmd := &cobra.Command{
-		Use:   use,
+		Use:   "from (STORE | FILE)",
 		Short: "Migrate keys from Consul or etcd",
 		Long: `Copy the keys of a running Consul or etcd cluster into this cluster, where they
 are read-only until you switch over. Data that Holdfast does not support, such
@@ -113,8 +73,8 @@ once.
   holdfast migrate from backup.snap`,
 		Args: cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			from, err := parse(args)
-			if err != nil {
+			from := args[0]
+			if err := checkStoreArgument(from); err != nil {
 				return err
 			}
 			if err := f.setSource(cmd, from, fromPrefix); err != nil {
@@ -158,11 +118,10 @@ func (f *migrateFlags) setSource(cmd *cobra.Command, from, prefix string) error 
 	return cmp.Or(err, f.side.rejectUnused(cmd, source...))
 }
 
-// newMigrateTo returns a command that migrates to the stores that parse finds on the command line.
-func newMigrateTo(use string, parse func(args []string) (to []string, prefix string, err error)) *cobra.Command {
+func newMigrateTo() *cobra.Command {
 	var f migrateFlags
 	cmd := &cobra.Command{
-		Use:   use,
+		Use:   "to STORE [PREFIX]",
 		Short: "Migrate keys to Consul or etcd",
 		Long: `Copy keys to a running Consul or etcd cluster. To export keys to a file, use
 "holdfast kv export".
@@ -171,12 +130,12 @@ func newMigrateTo(use string, parse func(args []string) (to []string, prefix str
 		Example: `  holdfast migrate to etcd://etcd:2379//app/ app/ --id to-etcd`,
 		Args:    cliutil.Args(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			to, prefix, err := parse(args)
+			err := checkStoreArgument(args[0])
 			if err != nil {
 				return err
 			}
-			f.spec.Kind, f.spec.From.Prefix = command.JobSend, prefix
-			f.spec.To, err = f.side.endpoints(f.spec.From.Prefix, to...)
+			f.spec.Kind, f.spec.From.Prefix = command.JobSend, strings.Join(args[1:], "")
+			f.spec.To, err = f.side.endpoints(f.spec.From.Prefix, args[0])
 			if err := cmp.Or(err, f.side.rejectUnused(cmd, f.spec.To...), f.complete(cmd)); err != nil {
 				return err
 			}

@@ -19,8 +19,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
-// NewMirrorCommand returns the command "holdfast copy mirror".
-func NewMirrorCommand() *cobra.Command {
+// newMirrorCommand returns the command "holdfast copy mirror".
+func newMirrorCommand() *cobra.Command {
 	var (
 		f                jobFlags
 		toSide, fromSide sideFlags
@@ -98,8 +98,8 @@ func parseOwner(text string, given route.Given) (command.Endpoint, error) {
 	return e, err
 }
 
-// NewMirrorsCommand returns the command "holdfast copy mirrors".
-func NewMirrorsCommand() *cobra.Command {
+// newMirrorsCommand returns the command "holdfast copy mirrors".
+func newMirrorsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "mirrors",
 		Short:   "List the prefixes mirrored into this cluster",
@@ -147,7 +147,7 @@ fails and writes nothing more.`,
 		Args:    cliutil.Args(1, 1),
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
-	review.AddFlags(cmd, review.Released{allowPermanent: {command.EffectLifetime}})
+	review.AddFlags(cmd)
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		var m command.MirrorStatus
 		mirrors, _ := c.Mirrors(cmd.Context()) // The release reports any error.
@@ -159,11 +159,7 @@ fails and writes nothing more.`,
 		if cliutil.MustConfirm(cmd, yes) {
 			action = cliutil.Printable(fmt.Sprintf("stop the mirror from %v permanently and make %q writable in its current state", m.Owner, m.Prefix))
 		}
-		release := c.ReleaseMirror
-		if cliutil.Strict() {
-			release = c.ReleaseMirrorStrictly
-		}
-		if err := review.Run(cmd, action, func(ctx context.Context) error { return release(ctx, args[0]) }); err != nil {
+		if err := review.Run(cmd, action, func(ctx context.Context) error { return c.ReleaseMirror(ctx, args[0]) }); err != nil {
 			return err
 		}
 		noteReleasedLocks(cmd, m.LockPause, m.Revision)
@@ -174,27 +170,24 @@ fails and writes nothing more.`,
 // warnOfRelease names the guarantees that a mirror's target loses if it becomes writable without a switchover.
 func warnOfRelease(cmd *cobra.Command, prefix string, source command.SourceGuarantees, unfinished bool) {
 	if unfinished {
-		cliutil.Warner(cmd)(fmt.Sprintf("the mirror is not known to be in sync, so keys under %q may be missing at the target; holdfast copy jobs switch waits for all keys",
-			prefix))
+		cliutil.Warnf(cmd, "the mirror is not known to be in sync, so keys under %q may be missing at the target; holdfast copy jobs switch waits for all keys",
+			prefix)
 	}
 	if source.Journaled {
-		cliutil.Warner(cmd)(fmt.Sprintf("writes wait for a backup or journal at the source; under %q at the target, they wait only after you have run holdfast backup require there",
-			prefix))
+		cliutil.Warnf(cmd, "writes wait for a backup or journal at the source; under %q at the target, they wait only after you have run holdfast backup require there",
+			prefix)
 	}
 }
 
 // noteReleasedLocks describes the pause that follows the release of a mirror. Its length is 0 if none is known.
 // revision is the last known revision of the source, or 0.
 func noteReleasedLocks(cmd *cobra.Command, pause time.Duration, revision uint64) {
-	if pause > 0 && revision > 0 {
-		fmt.Fprintln(cmd.ErrOrStderr(), "note: the target issues its own fencing tokens;", command.FencingRemedy(revision))
+	if pause == 0 {
+		return
 	}
-	switch w := cmd.ErrOrStderr(); {
-	case pause > 0 && cliutil.Strict():
-		fmt.Fprintln(w, "note: for the mirror's keys at the target, locks stay paused until you run holdfast operator lock-pause end there; first stop all holders at the source")
-	case pause > 0:
-		fmt.Fprintf(w, "note: locks on the mirror's keys are paused for %v; by then, stop any holder that can still reach the source\n", pause)
-	case cliutil.Strict():
-		fmt.Fprintln(w, "note: the mirror has reported no locks; stop any holders at the source, and run holdfast doctor at the target to see whether locks are paused")
+	if revision > 0 {
+		cmd.PrintErrln("note: the target issues its own fencing tokens;", command.FencingRemedy(revision))
 	}
+	cmd.PrintErrln(
+		"note: for the mirror's keys at the target, locks stay paused until you run holdfast operator lock-pause end there; first stop all holders at the source")
 }

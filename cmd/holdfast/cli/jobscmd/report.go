@@ -49,7 +49,7 @@ func newJobReport(cmd *cobra.Command, conn *cliutil.Conn, spec *command.JobSpec,
 func (r *jobReport) notice(format string, args ...any) {
 	_ = r.out.Flush()
 	if !r.json {
-		_, _ = fmt.Fprintln(r.cmd.ErrOrStderr(), cliutil.Printable(fmt.Sprintf(format, args...)))
+		r.cmd.PrintErrln(cliutil.Printable(fmt.Sprintf(format, args...)))
 	}
 }
 

@@ -2,14 +2,12 @@ package jobscmd
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"slices"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
@@ -40,7 +38,6 @@ func (f *jobFlags) add(cmd *cobra.Command) {
 func (f *jobFlags) addDirect(cmd *cobra.Command) {
 	f.conn.Add(cmd)
 	f.conn.AddReason(cmd)
-	cmd.PreRunE = dropEmptyJobFlags
 	cmd.Flags().BoolVar(&f.yes, "yes", false, cliutil.YesHelp)
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "list the keys that would be created, overwritten or deleted, without changing them")
 	cmd.Flags().Bool("all", false, "confirm an empty prefix, which selects all keys")
@@ -49,7 +46,7 @@ func (f *jobFlags) addDirect(cmd *cobra.Command) {
 	cmd.Flags().Bool("allow-unmatched", false, "accept an --except prefix that matches no key")
 	cmd.Flags().Var(&f.rate, "rate", "bandwidth limit in bytes per second, such as 10MiB (0 means no limit)")
 	cmd.Flags().BoolVarP(&f.quiet, "quiet", "q", false, "list only the keys that need attention")
-	review.AddFlags(cmd, releasedJobFlags)
+	review.AddFlags(cmd)
 }
 
 func (f *jobFlags) addMode(cmd *cobra.Command) {
@@ -86,9 +83,6 @@ func (f *jobFlags) start(cmd *cobra.Command) error {
 	if err := checkExcepts(cmd, c, &f.spec); err != nil {
 		return err
 	}
-	if f.spec.From.Local() {
-		warnOfUnfinishedSource(cmd, c, f.spec.From.Prefix)
-	}
 
 	plan, err := client.DryRun(cmd.Context(), func(ctx context.Context) error {
 		_, err := c.StartJob(ctx, f.spec)
@@ -100,6 +94,7 @@ func (f *jobFlags) start(cmd *cobra.Command) error {
 	if plan.Unchecked != "" && !plan.Kinds().Has(command.EffectExpose) {
 		plan.Add(openTargets(cmd.Context(), c, &f.spec)...)
 	}
+	noteUnfinishedSource(cmd, c, &f.spec, &plan)
 
 	ctx, err := f.confirm(cmd, &f.spec, plan, func(r *jobReport) error { return runComparison(c, r) })
 	if ctx == nil {
@@ -133,8 +128,8 @@ func (f *jobFlags) start(cmd *cobra.Command) error {
 	return err
 }
 
-// NewSendCommand returns the command "holdfast copy send".
-func NewSendCommand() *cobra.Command {
+// newSendCommand returns the command "holdfast copy send".
+func newSendCommand() *cobra.Command {
 	var (
 		f          jobFlags
 		side       sideFlags
@@ -231,18 +226,6 @@ func readKeyList(cmd *cobra.Command, path, prefix string) ([]string, error) {
 		return nil, problem.New("omit --keys to send all keys", "%s lists no keys", path)
 	}
 	return withoutPrefix(prefix, "--keys", keys)
-}
-
-// dropEmptyJobFlags treats a list flag whose values are all empty, such as --to-token "", as
-// absent. Where ignoring an empty flag would be dangerous, rejectEmptyFlags has already rejected
-// it.
-func dropEmptyJobFlags(cmd *cobra.Command, _ []string) (err error) {
-	cmd.Flags().Visit(func(f *pflag.Flag) {
-		if list, ok := f.Value.(pflag.SliceValue); ok && f.Value.Type() == "stringArray" && strings.Join(list.GetSlice(), "") == "" {
-			f.Changed, err = false, cmp.Or(err, list.Replace(nil))
-		}
-	})
-	return err
 }
 
 // rejectGiven returns an error for the first of the named flags that differs from its default. why

@@ -1,8 +1,6 @@
 package jobscmd
 
 import (
-	"fmt"
-
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
@@ -33,8 +31,8 @@ func (s *sessionKeys) warn(cmd *cobra.Command, kind command.JobKind) {
 		if kind == command.JobMirror {
 			remedy = "run a send, or an import with --once, and " + remedy
 		}
-		cliutil.Warner(cmd)(fmt.Sprintf("the target lacks these keys, because they end with their session: %s; to copy them, %s",
-			cliutil.Some(s.leftOut, cliutil.NamesShown), remedy))
+		cliutil.Warnf(cmd, "the target lacks these keys, because they end with their session: %s; to copy them, %s",
+			cliutil.Some(s.leftOut, cliutil.NamesShown), remedy)
 	}
 	if len(s.unknown) > 0 {
 		cliutil.Warner(cmd)("these keys may end with their session or lease, but their copies are permanent: " + cliutil.Some(s.unknown, cliutil.NamesShown) +

@@ -93,14 +93,7 @@ func (f *copier) command(cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().BoolVar(&f.options.Atomic, "atomic", false, "fail instead of taking several steps if the prefix is large")
 	cmd.Flags().Bool("yes", false, cliutil.YesHelp)
 	cmd.Flags().Bool("dry-run", false, dryRunHelp)
-	review.AddFlags(cmd, review.Released{
-		"all": {command.EffectMassDelete}, "allow-empty": nil, "force": {command.EffectLifetime}, "allow-wider": {command.EffectExpose},
-	})
-	if f.empties {
-		review.AddFlags(cmd, review.Released{"allow-narrower": {command.EffectWithdraw, command.EffectWeakenBackup}})
-	} else {
-		review.AddFlags(cmd, review.Released{"allow-permanent": {command.EffectLifetime}})
-	}
+	review.AddFlags(cmd)
 	return cmd
 }
 
@@ -110,7 +103,7 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 		return err
 	}
 	switch {
-	case o.Recurse && from == "":
+	case o.Recurse && strings.Trim(from, "/") == "":
 		return problem.New("name a prefix", "FROM is empty, which would match every key in the store")
 	case to == "":
 		return problem.New("name a target, or use / for the top level", "TO is empty")
@@ -127,6 +120,11 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 		return err
 	}
 
+	if o.Recurse {
+		if err := consistency.CheckMirrorFinished(cmd.Context(), c, from); err != nil {
+			return err
+		}
+	}
 	plan, err := client.DryRun(cmd.Context(), func(ctx context.Context) error {
 		_, _, err := f.run(c, ctx, from, to, o)
 		return err
@@ -142,12 +140,7 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 		return reportDryRun(cmd, f.conn, plan)
 	}
 
-	permanent := review.Allowed(cmd).With(plan.Kinds()...).Has(command.EffectLifetime)
-	o.Strict = cliutil.MustConfirm(cmd, permanent)
-	if o.Recurse {
-		consistency.WarnOfUnfinishedSource(cmd, c, from)
-	}
-
+	o.Strict = !review.Allowed(cmd).With(plan.Kinds()...).Has(command.EffectLifetime)
 	progress := cliutil.NewProgress(cmd.ErrOrStderr())
 	o.Progress = func(r client.CopyResult) {
 		progress.Show(cliutil.ProgressState{Records: r.Keys, Bytes: r.Bytes, Done: int64(r.Keys), Total: int64(r.Total)})
@@ -156,22 +149,18 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 	progress.Clear()
 	if errors.Is(err, client.ErrSourceChanged) {
 		return f.explainChange(cmd.Context(), c, from, res)
-	} else if err != nil {
+	} else if consistency.Failed(err) {
 		return f.explain(err, res)
 	}
 
-	if res.MaybeEphemeral != "" && !permanent {
-		cliutil.Warner(cmd)(fmt.Sprintf("keys such as %q may end with a session that this node does not know, but their copies are permanent",
-			res.MaybeEphemeral))
-	}
 	if res.Ephemeral > 0 {
-		fmt.Fprintln(cmd.ErrOrStderr(), "note:", display.Ephemeral(res.Ephemeral))
+		cmd.PrintErrln("note:", display.Ephemeral(res.Ephemeral))
 	}
 	if !f.empties {
 		warnOfLocks(cmd, c, from, o.Recurse, "locks are not copied")
 	}
 
-	f.waits.Partial = o.Recurse
+	f.waits.Partial = res.Steps > 1
 	if err := f.waits.CheckWrite(meta); err != nil {
 		return err
 	}
@@ -240,6 +229,6 @@ func warnOfLocks(cmd *cobra.Command, c *client.Client, key string, recurse bool,
 	defer cancel()
 	held, _, _ := c.LockedKeys(ctx, key, client.Stale())
 	if held = slices.DeleteFunc(held, func(k string) bool { return !recurse && k != key }); len(held) > 0 {
-		cliutil.Warner(cmd)(fmt.Sprintf("a session holds %s; %s", cliutil.Some(held, cliutil.NamesShown), consequence))
+		cliutil.Warnf(cmd, "a session holds %s; %s", cliutil.Some(held, cliutil.NamesShown), consequence)
 	}
 }

@@ -14,7 +14,7 @@ import (
 func serveInTurn(t *testing.T, bodies ...string) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Query().Has("count") {
-			_, _ = io.WriteString(w, "[]")
+			_, _ = io.WriteString(w, `{"Keys":0}`)
 			return
 		}
 		if strings.HasPrefix(r.URL.Path, "/v1/journaled/") {

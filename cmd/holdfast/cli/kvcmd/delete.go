@@ -114,7 +114,8 @@ KEY ("") matches every key, and also requires --all.`,
 	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
 	cmd.Flags().Bool("dry-run", false, dryRunHelp)
 	cmd.Flags().BoolVar(&all, "all", false, "allow --recurse with an empty KEY, which deletes every key")
-	review.AddFlags(cmd, review.Released{"force": {command.EffectBreakLock}, "all": {command.EffectMassDelete}})
+	review.AddFlags(cmd)
+	review.AcceptWith(cmd, "all", command.EffectMassDelete)
 	cmd.Flags().Uint64Var(&cas, "cas", 0, "revision (ModifyIndex) that the key must have for a check-and-set")
 	return cmd
 }

@@ -144,7 +144,7 @@ func (e *keyEdit) editAndWrite(editor string, opts []client.WriteOption) (keep b
 		if err := consistency.AwaitRequired(ctx, e.cmd, e.c, e.base.Key); err != nil {
 			return false, err
 		}
-		return false, e.conn.Line(e.cmd, editReport{WriteReport: display.WriteReport{OK: true, Index: e.base.ModifyRevision}},
+		return false, e.conn.Line(e.cmd, editReport{OK: true, Index: e.base.ModifyRevision},
 			"%s was not changed, because the file was not modified", e.base.Key)
 	case len(bytes.TrimSpace(value)) == 0 && !e.raw:
 		return false, problem.New("add --raw to store an empty value, or use holdfast kv delete", "%s was not changed, because the file is empty", e.base.Key)
@@ -187,7 +187,7 @@ func (e *keyEdit) write(ctx context.Context, value []byte, opts []client.WriteOp
 		}
 		ok, meta, err := e.c.Put(ctx, now.Key, value,
 			append(opts, client.CAS(now.ModifyRevision), client.Flags(now.Flags), client.TTL(now.TTL), client.Once())...)
-		if err != nil {
+		if consistency.Failed(err) {
 			return meta, e.failure(now, err)
 		}
 		if ok {

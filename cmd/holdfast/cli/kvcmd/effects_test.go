@@ -1,16 +1,13 @@
 package kvcmd
 
 import (
-	"bytes"
-	"os"
 	"strings"
 	"testing"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 )
 
-func TestKV_NeedsItsEffectsAcceptedIfEnforced(t *testing.T) {
+func TestKV_NeedsItsEffectsAccepted(t *testing.T) {
 	l := clitest.NewNode(t)
 	clitest.StartNodeWithKeys(t, l, "app/a", "apple/a", "db/a", "db2/a", "k", "old/a", "many/a", "many/b", "many/c")
 	t.Chdir(clitest.DirWith(t, map[string]string{
@@ -28,7 +25,6 @@ func TestKV_NeedsItsEffectsAcceptedIfEnforced(t *testing.T) {
 		clitest.SucceedLines(t, "kv put --ttl 1h ttl/"+n+" 1")
 	}
 	clitest.SucceedLines(t, "kv export old/ -o old", "kv put old/a later", "kv export many/ -o many", "kv delete many/a", "kv delete many/b")
-	clitest.Enforce(t, l.Config.HTTP)
 	for _, c := range []struct{ line, kind string }{
 		{"kv delete held/1", "break-lock"},
 		{"kv import locked", "break-lock"},
@@ -56,45 +52,27 @@ func TestKV_NeedsItsEffectsAcceptedIfEnforced(t *testing.T) {
 		clitest.WantNoWarning(t, c.line+" --allow "+c.kind)
 	}
 	clitest.Run(t, string(clitest.ContentsOf("cut")), "kv", "import").WantResult(t, 1, "--allow overwrite")
-	clitest.NeedExtendedAttributes(t)
-	clitest.WantLine(t, "kv import old", 1, "--allow overwrite")
-	clitest.WantNoWarning(t, "kv import old --allow overwrite", "kv import old")
+	clitest.WantNoWarning(t, "kv import old") // It rolls a later write back.
 }
 
 func TestKV_EverydayUseHasNoEffects(t *testing.T) {
-	clitest.StartStrictWithKeys(t, "app/a app/b")
-	clitest.Enforce(t, os.Getenv("HOLDFAST_HTTP_ADDR"))
+	clitest.StartInDirWithKeys(t, "app/a app/b")
 	clitest.WantNoWarning(t, "kv put n 1", "kv incr --ttl 1h n", "kv put n 1", "kv renew --ttl 1h n", "kv delete n",
 		"kv export app/ -o f", "kv export app/ -o f", "kv import f", "kv import f --prefix old/",
 		"kv cp --recurse app/ b/", "kv mv --recurse b/ c/", "kv delete --recurse --yes c/")
 }
 
-func TestKVPut_SendsOneRequest(t *testing.T) {
+func TestKVPut_SendsOneRequestForText(t *testing.T) {
 	n := clitest.NewFakeNode(t)
-	t.Setenv(cliutil.StrictVariable, "1")
-	clitest.SucceedLines(t, "kv put k 1")
+	clitest.SucceedLines(t, "kv put k v")
 	if n.Requests != 1 {
 		t.Errorf("sent %q", n.Queries)
 	}
 }
 
 func TestKVDelete_PrintsHowToUndo(t *testing.T) {
-	clitest.StartStrictWithKeys(t, "app/a app/b")
+	clitest.StartInDirWithKeys(t, "app/a app/b")
 	_, undo, _ := strings.Cut(clitest.WantLine(t, "kv delete --recurse --yes app/", 0, "").Err, "run holdfast ")
 	clitest.WantLine(t, undo+" --yes", 0, "")
 	clitest.SucceedLines(t, "kv get app/a")
-}
-
-func TestKVGet_AppendsToALogWithoutAWarning(t *testing.T) {
-	clitest.StartStrictWithACLs(t, "k")
-	clitest.EditFile(t, "log", "started\n")
-	log, err := os.OpenFile("log", os.O_WRONLY|os.O_APPEND, 0)
-	if err != nil || log.Chmod(0o644) != nil {
-		t.Fatal(err)
-	}
-	defer log.Close()
-	var errs bytes.Buffer
-	if clitest.Execute(t.Context(), []string{"kv", "get", "k"}, strings.NewReader(""), log, &errs, nil) != 0 || errs.Len() > 0 {
-		t.Error(errs.String())
-	}
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"strings"
@@ -42,8 +41,9 @@ The --output file is created or replaced only when the export is complete. A
 device or named pipe is written directly. If the previous file has data that
 the new export lacks, the command shows that as an effect.
 
-The export fails if the token cannot read all of the keys. With --partial, it
-contains only the keys that the token can read, and is marked as partial.`,
+The export fails if the token cannot read all of the keys, or if a mirror has
+not copied them all yet. With --partial, it contains only the keys that can be
+read, and is marked as partial.`,
 		Example: `  holdfast kv export app/ -o app.json
   holdfast kv export app/ --rev 1200 --format ndjson`,
 		Args: cliutil.Args(0, 1),
@@ -76,9 +76,15 @@ contains only the keys that the token can read, and is marked as partial.`,
 			if err != nil {
 				return err
 			}
-			incomplete = incomplete || consistency.WarnOfMirrorGaps(cmd, consistency.FindMirrorGaps(cmd.Context(), conn, c, prefix, ""), prefix)
-			mode := exportedMode(cmd, conn, c)
-			mark := markOf(cmd, c, prefix, mode)
+			gaps := consistency.FindMirrorGaps(cmd.Context(), conn, c, prefix)
+			if gaps != nil && gaps.Unfinished && !partial {
+				return problem.New("wait until it is in sync, read from the mirror's source, or add --partial",
+					"a mirror has not copied all keys under %q", prefix)
+			}
+			incomplete = incomplete || consistency.WarnOfMirrorGaps(cmd, gaps, prefix)
+			completeOrigin := origin.Reader(cmd.Context(), c, conn.Authenticates(), cmp.Or(output, "-"))
+			source := completeOrigin(origin.Record{Cluster: clusterOf(cmd, c, prefix), Prefix: strings.TrimLeft(prefix, "/")})
+			mode, mark := marksOf(source)
 
 			p := cliutil.NewProgress(cmd.ErrOrStderr())
 			if !toFile && cliutil.IsTerminal(cmd.OutOrStdout()) {
@@ -92,7 +98,7 @@ contains only the keys that the token can read, and is marked as partial.`,
 			write := func(w io.Writer) error {
 				var contents kvexport.Contents
 				unwritten := mark
-				return kvexport.Write(w, format == "ndjson", cliutil.Strict(), func(each func(kvexport.Record) error) error {
+				return kvexport.Write(w, format == "ndjson", func(each func(kvexport.Record) error) error {
 					meta, err = c.Export(cmd.Context(), prefix, func(pair client.Pair) error {
 						if err := each(kvexport.Record{Pair: pair, Partial: incomplete, Mode: mode, Origin: unwritten}); err != nil {
 							return err
@@ -113,7 +119,7 @@ contains only the keys that the token can read, and is marked as partial.`,
 					}
 
 					p.Clear()
-					next := command.BulkSource{Cluster: meta.ClusterID(), Prefix: strings.TrimLeft(prefix, "/"), Partial: incomplete}
+					next := command.BulkSource{Cluster: meta.ClusterID(), Prefix: source.Prefix, Root: source.Root, Partial: incomplete}
 					if !cmd.Flags().Changed("rev") {
 						next.Revision = max(meta.Index, meta.Applied)
 					}
@@ -134,11 +140,11 @@ contains only the keys that the token can read, and is marked as partial.`,
 			if !cmd.Flags().Changed("rev") { // only current locks can be listed
 				warnOfLocks(cmd, c, prefix, true, "an import leaves such a key out if it is marked as ephemeral, and otherwise writes it without its lock")
 			}
-			recordOrigin(cmd, conn, c, cmp.Or(output, "-"), origin.Record{
-				Cluster: meta.ClusterID(), Prefix: strings.TrimLeft(prefix, "/"), Revision: meta.Index, Partial: incomplete,
+			origin.Write(cliutil.DataOutput(cmd), cmp.Or(output, "-"), func() origin.Record {
+				return completeOrigin(origin.Record{Cluster: meta.ClusterID(), Prefix: source.Prefix, Revision: meta.Index, Partial: incomplete})
 			})
 			if seen.Records == 0 && prefix != "" {
-				cliutil.Warner(cmd)(fmt.Sprintf("found no key that begins with %q; check the prefix", prefix))
+				cliutil.Warnf(cmd, "found no key that begins with %q; check the prefix", prefix)
 			}
 
 			if !toFile {
@@ -156,42 +162,33 @@ contains only the keys that the token can read, and is marked as partial.`,
 	reads.AddHeld(cmd)
 	cmd.Flags().StringVarP(&output, "output", "o", "", "file to write (default: standard output)")
 	cmd.Flags().StringVar(&format, "format", "json", "output format: json or ndjson")
-	cmd.Flags().BoolVar(&partial, "partial", false, "export only the keys that the token may read, instead of failing")
+	cmd.Flags().BoolVar(&partial, "partial", false, "export only the keys that can be read, instead of failing")
 	cmd.Flags().Bool("all", false, allKeysHelp)
-	review.AddFlags(cmd, review.Released{
-		"yes": {command.EffectMassDelete}, "force": {command.EffectMassDelete, command.EffectMismatch, command.EffectOverwrite},
-	})
+	review.AddFlags(cmd)
+	cliutil.AcceptYes(cmd)
 	return cmd
 }
 
-// markOf returns kvexport.Record.Origin, which is nil if any part of it cannot be read.
-func markOf(cmd *cobra.Command, c *client.Client, prefix string, mode command.ACLMode) *kvexport.OriginMark {
-	if !cliutil.Strict() {
-		return nil
-	}
+// clusterOf returns the ID of the cluster that holds prefix, or "" if it cannot be read.
+func clusterOf(cmd *cobra.Command, c *client.Client, prefix string) string {
 	ctx, cancel := context.WithTimeout(cmd.Context(), cliutil.LookupTimeout)
 	defer cancel()
-	_, meta, err := c.Keys(ctx, prefix, "", client.Stale(), client.Held(), client.Limit(1))
-	mark := kvexport.OriginMark{Cluster: meta.ClusterID(), Prefix: strings.TrimLeft(prefix, "/")}
-	if err == nil && mode.Enforces() {
-		mark.Root, err = origin.TokenRoot(ctx, c)
+	if _, meta, err := c.Keys(ctx, prefix, "", client.Stale(), client.Held(), client.Limit(1)); err == nil {
+		return meta.ClusterID()
 	}
-	if err != nil || mark.Cluster == "" {
-		return nil
-	}
-	return &mark
+	return ""
 }
 
-// exportedMode returns kvexport.Record.Mode. It is empty outside strict mode, where scripts rely on Consul's format.
-func exportedMode(cmd *cobra.Command, conn cliutil.Conn, c *client.Client) command.ACLMode {
-	if !cliutil.Strict() {
-		return ""
+// marksOf returns kvexport.Record.Mode, which is empty unless ACLs protect the keys, and kvexport.Record.Origin,
+// which is nil if any part of it is unknown.
+func marksOf(o origin.Record) (mode command.ACLMode, _ *kvexport.OriginMark) {
+	if o.Mode.Enforces() {
+		mode = o.Mode
 	}
-	mode := origin.SourceMode(cmd.Context(), c, conn.Authenticates(), "")
-	if !mode.Enforces() {
-		return ""
+	if o.Cluster == "" || (mode != "" && o.Root == "") {
+		return mode, nil
 	}
-	return mode
+	return mode, &kvexport.OriginMark{Cluster: o.Cluster, Prefix: o.Prefix, Root: o.Root}
 }
 
 // omitsKeys reports whether an export of prefix succeeds only because of --partial or --held.
@@ -218,18 +215,10 @@ func reviewReplacedExport(cmd *cobra.Command, c *client.Client, path string, nex
 		return err
 	}
 	defer func() { _ = f.Close() }()
-	// A site that is cut off must be able to export, so these requests may fail.
-	ctx, cancel := context.WithTimeout(cmd.Context(), cliutil.LookupTimeout)
-	defer cancel()
 	previous := origin.OfExport(f).Source()
-	if previous.Root != "" {
-		next.Root, _ = origin.TokenRoot(ctx, c)
+	if previous.Root != "" && next.Root == "" {
+		next.Root, _ = origin.TokenRoot(cmd.Context(), c) // A site that is cut off must be able to export.
 	}
-	plan := kvexport.PlanReplacement(f, *previous, next, contents)
-	if len(plan.Effects) > 0 {
-		setting, _ := c.PlanKeys(ctx, command.BulkChange{Prefix: next.Prefix})
-		plan.Enforced = setting.Enforced
-	}
-	_, err = review.Confirm(cmd, plan, "")
+	_, err = review.Confirm(cmd, kvexport.PlanReplacement(f, *previous, next, contents), "")
 	return err
 }

@@ -61,7 +61,7 @@ To read other keys as of one of the changes, pass its index to "holdfast kv get
 
 			changes, note := continueInBackup(cmd.Context(), c, args[0], span, changes, meta.Oldest, opts)
 			if note != "" {
-				defer fmt.Fprintln(cmd.ErrOrStderr(), "note:", cliutil.Printable(note))
+				defer cmd.PrintErrln("note:", cliutil.Printable(note))
 			}
 			if err != nil && len(changes) == 0 {
 				text := fmt.Sprintf("key %q does not exist, and has no changes in history", args[0])

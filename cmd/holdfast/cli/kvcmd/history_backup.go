@@ -149,10 +149,8 @@ func whyNoBackup(ctx context.Context, c *client.Client, cause error) string {
 
 // getFromBackup returns the record that key had at a revision that history no longer has.
 func getFromBackup(ctx context.Context, c *client.Client, key string, revision uint64) (command.Record, error) {
-	changes, meta, err := c.History(ctx, key, client.Span{To: revision, Limit: 1}, client.Stale(), client.InBackup())
+	changes, _, err := c.History(ctx, key, client.Span{To: revision, Limit: 1}, client.Stale(), client.InBackup())
 	switch {
-	case errors.Is(err, command.ErrKeyNotFound), err == nil && len(changes) == 0 && meta.Oldest > revision: // The response is from history.
-		return command.Record{}, errors.New("this node is too old to read it")
 	case err != nil:
 		return command.Record{}, err
 	case len(changes) == 0 || changes[0].Op == client.OpDelete:

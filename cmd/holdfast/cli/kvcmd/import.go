@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/delivery/keyfile"
 	"github.com/holdfast-db/holdfast/feature/delivery/kvexport"
+	"github.com/holdfast-db/holdfast/feature/delivery/origin"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -52,7 +53,8 @@ or one JSON object per line:
   {"key":"a/b","flags":0,"value":"aGVsbG8="}
 
 The value is base64, or null for an empty value. A record with no value and an
-unknown field stops the import, because the field may be a misspelling.
+unknown field is an error, because the field may be a misspelling. The whole
+input is checked before the first write, so a pipe is first copied to $TMPDIR.
 
 If the leader or the connection is lost, unacknowledged records are retried
 until --timeout passes without progress. A retry leaves out a record if history
@@ -93,10 +95,17 @@ session.
 				return err
 			}
 
-			check := importCheck{cmd: cmd, c: c, prefix: prefix}
-			plan, err := check.plan(in)
-			if err != nil {
+			if err := in.Spool(cmd); err != nil {
 				return err
+			}
+			check := newImportCheck(cmd, c, in.File(), prefix)
+			plan, err := check.plan(timeout)
+			if err != nil {
+				refused := problem.New(remedyOf(err), "nothing was imported: %w", err)
+				if _, malformed := errors.AsType[*kvexport.FormatError](err); malformed {
+					return keyfile.WrongFile(refused, path, cliutil.FileHead(origin.PathOf(in.File())), keyfile.Export)
+				}
+				return refused
 			}
 			ctx, err := review.Confirm(cmd, plan, "")
 			if err != nil {
@@ -108,10 +117,9 @@ session.
 
 			// Without a plan, the node checks TTLs and locks while it writes.
 			allowed := review.Allowed(cmd)
-			reviewed := (!check.streams && plan.Unchecked == "") || (allowed.Has(command.EffectLifetime) && allowed.Has(command.EffectBreakLock))
+			reviewed := plan.Unchecked == "" || (allowed.Has(command.EffectLifetime) && allowed.Has(command.EffectBreakLock))
 
-			recorded := &keyfile.HeadRecorder{Reader: in}
-			counted := &countingReader{r: recorded}
+			counted := &countingReader{r: in}
 			p := cliutil.NewProgress(cmd.ErrOrStderr())
 			var last client.ImportResult
 			state := func(waiting string) cliutil.ProgressState {
@@ -121,12 +129,12 @@ session.
 
 			warned := false
 			var undo undohint.Hint
-			if !conn.JSON && !check.skipped {
+			if !conn.JSON {
 				undo.Start(cmd.Context(), c, prefix)
 			}
-			done, err := c.Import(ctx, check.watch(undo.Watch(prefix, kvexport.ParsePairs(counted))), client.ImportOptions{
+			done, err := c.Import(ctx, undo.Watch(prefix, kvexport.ParsePairs(counted)), client.ImportOptions{
 				Prefix:     prefix,
-				KeepTTLs:   cliutil.MustConfirm(cmd, reviewed),
+				KeepTTLs:   !reviewed,
 				BatchBytes: int(batch),
 				WaitFor:    opts,
 				Patience:   timeout,
@@ -142,29 +150,22 @@ session.
 			})
 			p.Clear()
 
-			if check.skipped && done.Records > 0 {
-				cliutil.Warner(cmd)("could not check the effects of the import, because no node responded at its start")
+			if done.Ephemeral > 0 {
+				fmt.Fprintln(cmd.ErrOrStderr(), "note:", display.Ephemeral(done.Ephemeral))
 			}
-			printImportNotes(cmd, done.ImportNotes, reviewed && !check.skipped)
-			if _, malformed := errors.AsType[*kvexport.FormatError](err); malformed {
-				return keyfile.WrongFile(stoppedImport(err, done), path, recorded.Head, keyfile.Export)
-			}
-			if err != nil && !errors.Is(err, kvexport.ErrTruncated) { // which is an effect
+			if consistency.Failed(err) && !errors.Is(err, kvexport.ErrTruncated) { // which is an effect
 				return stoppedImport(err, done)
 			}
 
 			undo.Print(cmd, c, undo.Extent.Shared, done.Index)
-			if check.change.Source.Partial {
+			if check.source.Partial {
 				fmt.Fprintln(cmd.ErrOrStderr(), "note: the export is marked as partial, so its source has keys that were not imported")
 			}
 			if err := waits.Check(done.Awaited, done.Index); err != nil && done.Records > 0 {
 				return err
 			}
-			if done.Records == 0 && !allowEmpty { // The export of an empty prefix is valid, but a failed one looks the same.
-				mistake := problem.New("check the command that produced it, or add --allow-empty", "nothing was imported, because the input has no records")
-				if err := cliutil.WarnOrRefuse(cmd.ErrOrStderr(), mistake); err != nil {
-					return err
-				}
+			if done.Records == 0 && !allowEmpty && !check.isArray() { // A command that has failed leaves the same input.
+				return problem.New("check the command that produced it, or add --allow-empty", "nothing was imported, because the input has no records")
 			}
 
 			report := importReport{
@@ -188,39 +189,12 @@ session.
 	conn.AddReason(cmd)
 	waits.Add(cmd)
 	cmd.Flags().StringVar(&prefix, "prefix", "", "prefix to add to every key")
-	cmd.Flags().BoolVar(&allowEmpty, "allow-empty", false, "accept an input that has no records")
+	cmd.Flags().BoolVar(&allowEmpty, "allow-empty", false, "accept an input that is completely empty")
 	cmd.Flags().Bool("dry-run", false, dryRunHelp)
-	review.AddFlags(cmd, review.Released{
-		"force":         {command.EffectLifetime, command.EffectBreakLock},
-		"allow-wider":   {command.EffectExpose},
-		"allow-foreign": {command.EffectMismatch},
-	})
+	review.AddFlags(cmd)
 	cmd.Flags().DurationVar(&timeout, "timeout", client.DefaultImportPatience, "maximum time to retry without progress")
 	cmd.Flags().Var(&batch, "batch", "approximate maximum size of each request")
 	return cmd
-}
-
-// printImportNotes reports the keys that were left out and, unless they were confirmed, the changes of TTLs and locked keys.
-func printImportNotes(cmd *cobra.Command, notes command.ImportNotes, confirmed bool) {
-	if notes.Ephemeral > 0 {
-		fmt.Fprintln(cmd.ErrOrStderr(), "note:", display.Ephemeral(notes.Ephemeral))
-	}
-	if notes.LostTTLs > 0 && !confirmed {
-		cliutil.Warner(cmd)(fmt.Sprintf("the import has removed TTLs, so %s will no longer expire, such as %q",
-			units.Plural(notes.LostTTLs, "key"), notes.FirstLostTTL))
-	}
-	if notes.ChangedTTL != "" && !confirmed {
-		cliutil.Warner(cmd)(fmt.Sprintf("the import has given existing keys another TTL, which changes when they expire, such as %q", notes.ChangedTTL))
-	}
-	if notes.Unchecked && !confirmed {
-		cliutil.Warner(cmd)("the node could not read some of the keys, so the import may have changed TTLs or overwritten locked keys")
-	}
-	if notes.OverwrittenLock != "" && !confirmed {
-		cliutil.Warner(cmd)(fmt.Sprintf("the import has overwritten keys that a session holds, such as %q", notes.OverwrittenLock))
-	}
-	if notes.ExpiringLock != "" && !confirmed {
-		cliutil.Warner(cmd)(fmt.Sprintf("%q now has both a lock and a TTL, and its expiry will interrupt the lock's holder", notes.ExpiringLock))
-	}
 }
 
 // stoppedImport returns an error that says where an import stopped, which records are imported, and

@@ -8,7 +8,7 @@ import (
 )
 
 func TestKVImport_PrintsHowToUndo(t *testing.T) {
-	clitest.StartStrictWithKeys(t, "app/a app/b")
+	clitest.StartInDirWithKeys(t, "app/a app/b")
 	clitest.SucceedLines(t, "kv export app/ -o f", "kv put app/a later")
 	_, undo, _ := strings.Cut(clitest.WantLine(t, "kv import f", 0, `undo "app/"`).Err, "run holdfast ")
 	clitest.WantLine(t, undo+" --yes", 0, "")

@@ -1,138 +1,79 @@
 package kvcmd
 
 import (
-	"bufio"
-	"bytes"
 	"context"
 	"errors"
 	"io"
-	"iter"
 	"math"
-	"slices"
+	"os"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/review"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/follow"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/delivery/kvexport"
 	"github.com/holdfast-db/holdfast/feature/delivery/origin"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/internal/util/sniff"
 )
 
-// importCheck finds the effects of kv import.
+// importCheck examines the input of kv import before anything is written.
 type importCheck struct {
 	cmd    *cobra.Command
 	c      *client.Client
+	file   *os.File
 	prefix string // is added to each key
-
-	change  command.BulkChange // without keys
-	streams bool               // the input can be read only once, so its effects are warnings during the import
-	skipped bool               // no node responded before the import
+	source *command.BulkSource
 }
 
-// plan validates the input and returns its effects. It copies a pipe to a file if they could stop the command.
-func (k *importCheck) plan(in *cliutil.Source) (command.Plan, error) {
-	k.change = command.BulkChange{Prefix: strings.TrimLeft(k.prefix, "/")}
-	ctx, mayStop := k.cmd.Context(), cliutil.MustConfirm(k.cmd, false) || isDryRun(k.cmd)
-	if !mayStop {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, cliutil.LookupTimeout)
-		defer cancel()
-	}
+func newImportCheck(cmd *cobra.Command, c *client.Client, file *os.File, prefix string) importCheck {
+	source := origin.OfExport(file).Source()
+	source.Prefix = ""  // The records have their full names.
+	source.Revision = 0 // An import is meant to roll its keys back, so later writes are no effect.
+	return importCheck{cmd, c, file, prefix, source}
+}
 
-	plan, err := k.c.PlanKeys(ctx, k.change)
-	k.skipped = err != nil && !cliutil.IsUnreadable(err)
-	if k.skipped && mayStop { // Otherwise the import retries until --timeout.
+func (k importCheck) contents() io.Reader { return io.NewSectionReader(k.file, 0, math.MaxInt64) }
+
+// isArray reports whether the input is a JSON array, which shows its own end even if it has no records.
+func (k importCheck) isArray() bool {
+	text, _ := sniff.DecodeText(k.contents())
+	isArray, _ := kvexport.BeginsArray(text)
+	return isArray
+}
+
+// plan validates the input and returns its effects. Like the import, it outlasts an outage that is shorter than timeout.
+func (k importCheck) plan(timeout time.Duration) (plan command.Plan, err error) {
+	ctx, change := k.cmd.Context(), command.BulkChange{Prefix: strings.TrimLeft(k.prefix, "/"), Source: k.source}
+	err = follow.AwaitCluster(ctx, timeout, k.cmd.ErrOrStderr(), func() (err error) {
+		plan, err = kvexport.PlanImport(ctx, k.c, k.contents(), change)
+		return err
+	})
+	// A token or an edge that may only write cannot plan. The node then checks the keys while it writes them.
+	if cliutil.IsUnreadable(err) && cliutil.ErrorCode(err) != cliutil.CodeUnreachable && !isDryRun(k.cmd) {
+		plan.Unchecked = err.Error()
+	} else if err != nil {
 		return plan, err
 	}
-
-	if mayStop || plan.Enforced {
-		if err := in.Spool(k.cmd); err != nil {
-			return plan, err
-		}
-	}
-	if err := k.checkSchemas(in); err != nil {
-		return plan, err
-	}
-
-	k.change.Source = sourceOf(in)
-	if from := k.change.Source.Root; from != "" && cliutil.AllSet(k.cmd, "allow-foreign") {
-		if root, err := origin.TokenRoot(k.cmd.Context(), k.c); err == nil && root != from { // The released flag accepts the readers of another root.
-			review.AddFlags(k.cmd, review.Released{"allow-foreign": {command.EffectExpose}})
-		}
-	}
-
-	// Strict mode lets an export revert later writes, so it refuses this kind only for an unfit file.
-	overwrite := review.Released{"force": {command.EffectOverwrite}}
-	if cliutil.AllSet(k.cmd, "force") {
-		review.AddFlags(k.cmd, overwrite)
-	}
-
-	k.streams = in.File() == nil || k.skipped
-	if k.streams {
-		buffered := bufio.NewReader(in.Reader)
-		kvexport.NoteSetAside(&plan, buffered)
-		in.Reader = buffered
-		return plan, nil
-	}
-
-	plan, unfit, err := kvexport.PlanImport(k.cmd.Context(), k.c, io.NewSectionReader(in.File(), 0, math.MaxInt64), k.change)
-	if unfit {
-		review.AddFlags(k.cmd, overwrite)
-	}
-	advisory := !mayStop && !plan.Enforced
-	if err != nil && !isDryRun(k.cmd) && (cliutil.IsUnreadable(err) || advisory) { // The import says how far it gets.
-		plan.Unchecked, err = err.Error(), nil
-	}
-	return plan, err
+	return plan, k.checkSchemas(ctx)
 }
 
-// sourceOf returns the origin that the input states.
-func sourceOf(in *cliutil.Source) (source *command.BulkSource) {
-	if f := in.File(); f != nil {
-		source = origin.OfExport(f).Source()
-	} else {
-		var start bytes.Buffer
-		source = origin.Record{}.WithRecords(io.TeeReader(in.Reader, &start), 1).Source()
-		in.Reader = io.MultiReader(&start, in.Reader)
-	}
-	source.Prefix = "" // The records have their full names.
-	return source
-}
-
-// watch passes pairs on. If they come from a stream, it warns of the effects that the node does not report.
-func (k *importCheck) watch(pairs iter.Seq2[client.Pair, error]) iter.Seq2[client.Pair, error] {
-	if !k.streams {
-		return pairs
-	}
-	const batch = 100_000
-	return func(yield func(client.Pair, error) bool) {
-		var plan command.Plan
-		change := k.change
-		warn := func() {
-			if k.prefix != "" || change.Source.ACLMode.Enforces() {
-				found, _ := k.c.PlanKeys(k.cmd.Context(), change) // The import reports a node that cannot be reached.
-				plan.Add(slices.DeleteFunc(found.Effects, func(e command.Effect) bool { return e.Kind != command.EffectExpose })...)
-			}
-			_, _ = review.Confirm(k.cmd, plan, "") // A command that could be refused does not stream.
-			plan, change.Keys = command.Plan{}, nil
-		}
-		for p, err := range pairs {
-			if errors.Is(err, kvexport.ErrTruncated) {
-				plan.Add(command.Effect{Kind: command.EffectOverwrite, Summary: err.Error()})
-			} else if p.MaybeEphemeral {
-				plan.Note(command.EffectLifetime, kvexport.MaybeEphemeral, p.Key)
-			}
-			if err != nil || len(change.Keys) == batch {
-				warn()
-			}
-			change.Keys = append(change.Keys, command.BulkKey{Key: strings.TrimLeft(k.prefix+p.Key, "/")})
-			if !yield(p, err) {
+// checkSchemas validates the values, so that the import does not stop halfway. It leaves the node's other errors to
+// the import, which retries them or says how far it got.
+func (k importCheck) checkSchemas(ctx context.Context) error {
+	err := k.c.ValidateValues(ctx, k.prefix, func(yield func(string, []byte) bool) {
+		for p, err := range kvexport.ParsePairs(k.contents()) {
+			if err != nil || (!p.Ephemeral && !yield(p.Key, p.Value)) {
 				return
 			}
 		}
-		warn()
+	})
+	if errors.Is(err, command.ErrSchemaViolation) {
+		return problem.New("correct or remove that record", "%w", err)
 	}
+	return nil
 }

@@ -9,7 +9,6 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -19,7 +18,6 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/display"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/review"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -266,79 +264,6 @@ func printRecords(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, reads
 	return cliutil.Buffered(cliutil.DataOutput(cmd), func(w io.Writer) error { return print(w, records) })
 }
 
-func newKVPut() *cobra.Command {
-	var (
-		conn       cliutil.Conn
-		waits      consistency.WaitFlags
-		cas, flags uint64
-		ttl        cliutil.TTLFlag
-	)
-	cmd := &cobra.Command{
-		Use:   "put KEY VALUE",
-		Short: "Set the value of a key",
-		Long: `Set the value of a key. VALUE is the value itself, @FILE to read it from a file,
-or "-" to read it from standard input. When the command succeeds, the write is
-on disk at a majority of the voters.
-
-With --ttl, the cluster deletes the key after that time, unless it is written
-again or renewed with "holdfast kv renew". A put replaces the TTL and the flags
-that the key had.`,
-		Example: `  holdfast kv put app/colour green
-  holdfast kv put app/config @config.json
-
-  # Create the key only if it does not exist
-  holdfast kv put --cas 0 app/owner team-a
-
-  # Write a key that expires
-  holdfast kv put --ttl 60s services/web-1 10.0.0.7`,
-		Args: cliutil.Args(2, 2),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			opts, err := waits.Options(cmd)
-			if err != nil {
-				return err
-			}
-			value, err := valueOf(cmd, args[1])
-			if err != nil {
-				return err
-			}
-
-			c, err := conn.Open()
-			if err != nil {
-				return err
-			}
-
-			if siterules.HasSitePlaceholder(args[0]) {
-				cliutil.Warner(cmd)("{site} is stored literally in the name of a key; to reach a site, write its name instead")
-			}
-			opts = append(opts, client.Flags(flags), client.TTL(time.Duration(ttl)))
-			if cmd.Flags().Changed("cas") {
-				opts = append(opts, client.CAS(cas))
-			}
-
-			ok, meta, err := c.Put(cmd.Context(), args[0], value, opts...)
-			if err == nil && ok {
-				err = waits.CheckWrite(meta)
-			}
-			if err != nil {
-				return err
-			}
-			if !ok {
-				return reportMismatch(cmd, conn, c, args[0], cas, meta)
-			}
-			return reportWrite(cmd, conn, fmt.Sprintf("set %s", args[0]), meta)
-		},
-	}
-
-	conn.Add(cmd)
-	conn.AddReason(cmd)
-	waits.Add(cmd)
-	cmd.Flags().Uint64Var(&cas, "cas", 0, "revision (ModifyIndex) that the key must have for a check-and-set; 0 means that it must not exist")
-	review.AddFlags(cmd, review.Released{"allow-wider": {command.EffectExpose}, "allow-empty": nil, "force": nil})
-	cmd.Flags().Uint64Var(&flags, "flags", 0, "application-defined number to store with the value")
-	cmd.Flags().Var(&ttl, "ttl", "time after which the key expires, such as 60s or 7d (default: never)")
-	return cmd
-}
-
 // reportWrite prints the result of a successful write.
 func reportWrite(cmd *cobra.Command, conn cliutil.Conn, what string, meta client.Meta) error {
 	return conn.Line(cmd, display.WriteReport{OK: true, Index: meta.Index}, "%s at index %d", what, meta.Index)
@@ -391,13 +316,12 @@ func reportDryRun(cmd *cobra.Command, conn cliutil.Conn, plan command.Plan) erro
 	return conn.Line(cmd, plan, "dry run: found %s, and changed nothing", units.Plural(len(plan.Effects), "effect"))
 }
 
-const allKeysHelp = "allow an empty PREFIX, which selects all keys"
+const allKeysHelp = "allow an empty PREFIX or /, which selects all keys"
 
-// checkEmptyPrefix requires --all for a prefix that is given, but empty.
+// checkEmptyPrefix requires --all for a prefix that is given, but selects all keys, as "$APP/" does if the variable is unset.
 func checkEmptyPrefix(cmd *cobra.Command, args []string) error {
-	if !slices.Contains(args, "") || cliutil.AllSet(cmd, "all") {
+	if len(args) == 0 || strings.Trim(args[0], "/") != "" || cliutil.AllSet(cmd, "all") {
 		return nil
 	}
-	return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("check for an unset shell variable, or confirm with --all",
-		"the prefix is empty, which means the whole store"))
+	return problem.New("check for an unset shell variable, or confirm with --all", "the prefix is empty, which means the whole store")
 }

@@ -76,9 +76,9 @@ func TestKV_ReadFlagsReachTheNode(t *testing.T) {
 		"kv get k --consistent":            "consistent=",
 		"kv get k --max-stale 5s":          "max_stale=5s&stale=",
 		"kv get k --min-index 7 --wait 2s": "min_index=7&wait=2s",
-		"kv list k --stale --separator /":  "keys=&separator=%2F&stale= ", // the second request lists the mirrors
-		"kv list k --long --stale":         "recurse=&stale= ",
-		"kv export --consistent":           " consistent= stale=", // the other requests list the mirrors and the locks
+		"kv list k --stale --separator /":  "keys=&separator=%2F&stale= count=&stale= ", // the other requests find the mirrors
+		"kv list k --long --stale":         "recurse=&stale= count=&stale= ",
+		"kv export --consistent":           "count=&stale=  held=&keys=&limit=1&stale=  consistent= stale=", // the other requests find the mirrors, the origin and the locks
 		"kv get k":                         "",
 	} {
 		n.Queries = nil
@@ -181,7 +181,7 @@ func TestKVImport_ResumesAfterFailure(t *testing.T) {
 				_, _ = fmt.Fprintf(&input, `{"key":"k%02d","value":"eA=="}`+"\n", i)
 			}
 			var report importReport
-			r := clitest.Run(t, input.String(), "kv", "import", "--batch", "400", "--json", "--allow-foreign")
+			r := clitest.Run(t, input.String(), "kv", "import", "--batch", "400", "--json", "--allow=mismatch")
 			if json.Unmarshal([]byte(r.Out), &report) != nil || report.Records != 100 || report.Retries != 1 {
 				t.Errorf("%+v", r)
 			}
@@ -208,8 +208,8 @@ func TestKVImport_ReportsWhereItStopped(t *testing.T) {
 		"trailer":   {twoRecords + "x", "byte"},
 		"no JSON":   {`{"key":"a"}{nonsense`, "byte 12"},
 		"no key":    {`{"key":"a"}{"value":"eA=="}`, "record 2: byte 11 of the input: the record has no key"},
-		"misspelt":  {`[{"key":"a","vlaue":"eA=="}]`, `record 1 (a): byte 1 of the input: the record has no value, and has an unknown field "vlaue"`},
-		"no text":   {`{"key":"a","value":5}`, "the value of the record cannot be a JSON number"},
+		"misspelt":  {`[{"key":"a","vlaue":"eA=="}]`, `record 1: byte 1 of the input: the record has no value, and has an unknown field "vlaue"`},
+		"no text":   {`{"key":"a","value":5}`, "the value is not base64"},
 		"elsewhere": {`{"key":"a","value":"","namespace":"team"}`, `the record belongs to namespace "team"`},
 		"no base64": {`{"key":"a","value":"?"}`, "not base64"},
 		"no number": {`{"key":"a","flags":-1}`, "flags"},
@@ -218,14 +218,17 @@ func TestKVImport_ReportsWhereItStopped(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			n.Bulk = nil
-			clitest.Run(t, c.input, "kv", "import", "--allow-foreign").WantError(t, "the import stopped", c.want, "import the file again")
+			clitest.Run(t, c.input, "kv", "import", "--allow=mismatch").WantError(t, "nothing was imported", c.want, "import the file again")
 		})
 	}
 	clitest.Run(t, "", "kv", "import", t.TempDir()).WantError(t, "is a directory")
 	clitest.Run(t, "", "kv", "import", "/nowhere/f").WantError(t, "no such file")
 	clitest.Run(t, "", "kv", "import", "--timeout", "0s").WantError(t, "--timeout 0s")
-	if r := clitest.Run(t, " \n", "kv", "import"); r.Status != 0 || !strings.HasPrefix(r.Out, "imported 0 records") {
-		t.Errorf("%+v", r)
+	clitest.Run(t, " \n", "kv", "import").WantError(t, "--allow-empty")
+	clitest.Run(t, " \n", "kv", "import", "--allow-empty").WantResult(t, 0, "imported 0 records")
+	clitest.Run(t, "[]", "kv", "import").WantResult(t, 0, "imported 0 records")
+	if len(n.Entries) != 1 {
+		t.Errorf("malformed input has changed the keys: %v", n.Entries)
 	}
 }
 
@@ -256,27 +259,14 @@ func TestProgress_Line(t *testing.T) {
 	}
 }
 
-func TestReplica_ListPauseAndResume(t *testing.T) {
+func TestReplica_PauseAndResume(t *testing.T) {
 	var orders []string
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		switch r.Method + " " + r.URL.Path {
-		case "GET /v1/edges":
-			_, _ = io.WriteString(w, `{"Edges":[]}`)
-		case "GET /v1/replicas":
-			_, _ = io.WriteString(w, `[{"ID":"e1-0","Name":"e1","Site":"east","Status":"paused","LastSeenTimestamp":"","LastRequest":"probe","RemoteAddress":"::1","RemotePort":9,
-				"TransferredEntries":1200,"TransferredBytes":2048,"SnapshotsSent":1,"DeltasSent":2,"Lag":{"Entries":3,"Bytes":99,"Seconds":-1,"ETA":2},"Log":{"Distance":7,"Used":0.85,"ExpiresIn":60,"Warning":true}},
-				{"Name":"w1","Site":"west","Status":"unreachable","Lag":{"Seconds":1.5,"ETA":-1},"Log":{"Distance":-7}}]`)
-		default:
-			orders = append(orders, r.Method+" "+r.URL.Path)
-			_, _ = io.WriteString(w, `{"Running":false,"Mode":"learner","Status":"paused","Applied":7,"Staleness":-1,"SecondsSinceLastSuccess":-1}`)
-		}
+		orders = append(orders, r.Method+" "+r.URL.Path)
+		_, _ = io.WriteString(w, `{"Running":false,"Mode":"learner","Status":"paused","Applied":7,"Staleness":-1,"SecondsSinceLastSuccess":-1}`)
 	}))
 	defer s.Close()
 	t.Setenv("HOLDFAST_HTTP_ADDR", s.URL)
-	clitest.Run(t, "", "replicas").WantOutput(t, ""+
-		"NODE  SITE  STATUS       LAG                               AGE      LAST SEEN  LAST REQUEST  ADDRESS  ENTRIES  SENT     FULL  DELTAS  LOG USED\n"+
-		"e1    east  paused       3 entries, 99 B, in sync in 2.0s  unknown  never      probe         [::1]:9  1,200    2.0 KiB  1     2       85%, needs a state transfer in 1m0s\n"+
-		"w1    west  unreachable  unknown                           1.5s     never      -             -        0        0 B      0     0       exceeded, needs a state transfer\n")
 	for _, order := range []string{"pause", "resume"} {
 		clitest.Run(t, "", "replica", order).WantOutput(t, "the replica at "+s.URL+" is paused, at revision 7\n")
 	}
@@ -312,7 +302,7 @@ func TestSettings_IgnoreRequestFlagsInEnvironment(t *testing.T) {
 	if status := clitest.Execute(t.Context(), []string{"kv", "delete", "w/"}, strings.NewReader(""), &out, &errs, nil); status != 0 {
 		t.Fatalf("status %d: %s", status, errs.String())
 	}
-	if asked != "/v1/kv/w/" {
+	if asked != "/v1/kv/w/?allow=none" {
 		t.Errorf("asked %s", asked)
 	}
 }
@@ -343,7 +333,7 @@ func TestExitStatus_DistinguishesFailures(t *testing.T) {
 			t.Errorf("%s --json: %+v, %v", c.args, r, err)
 		}
 	}
-	if r := clitest.Run(t, "", "sites", "--http-addr", "localhost"); !strings.Contains(r.Err, "add the client port") {
+	if r := clitest.Run(t, "", "nodes", "--http-addr", "localhost"); !strings.Contains(r.Err, "add the client port") {
 		t.Errorf("an address without a port: %+v", r)
 	}
 }

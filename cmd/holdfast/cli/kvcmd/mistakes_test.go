@@ -7,13 +7,12 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 )
 
 func TestOutput_KeepsFilesThatCannotBeRecreated(t *testing.T) {
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a")
 	t.Chdir(clitest.DirWith(t, map[string]string{"state.db": strings.Repeat("\x00", 16) + "\xed\xda\x0c\xed", "tls.key": "-----BEGIN EC PRIVATE KEY-----\n"}))
-	clitest.WantLine(t, "journal keygen age.key", 0, "")
+	clitest.WantLine(t, "backup journal keygen age.key", 0, "")
 	writers := map[string]string{"snap": "snapshot save ", "export": "kv export -o ", "bundle": "support-bundle ", "yaml": "kv render app -o "}
 	for file, line := range writers {
 		clitest.WantLine(t, line+file, 0, "")
@@ -29,33 +28,30 @@ func TestOutput_KeepsFilesThatCannotBeRecreated(t *testing.T) {
 	}
 	for own, line := range writers {
 		for _, file := range []string{"snap", "age.key", "tls.key", "state.db"} {
-			t.Setenv(cliutil.StrictVariable, map[string]string{"snap": "1"}[file]) // Other scripts may reuse a snapshot's name.
 			if file != own {
 				keeps(line, file, "name another file")
 			}
 		}
 	}
-	clitest.WantLine(t, "journal keygen -", 1, "name a file")
+	clitest.WantLine(t, "backup journal keygen -", 1, "name a file")
 }
 
-func TestOutput_IsPrivateOrWarns(t *testing.T) {
+func TestOutput_IsPrivateUnlessTheUserChoseAMode(t *testing.T) {
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a")
 	t.Chdir(t.TempDir())
 	defer syscall.Umask(syscall.Umask(0o022))
 	for _, c := range []struct {
-		strict, line, file string
-		mode               os.FileMode
-		warns              bool
+		line string
+		mode os.FileMode
 	}{
-		{"", "kv render app", "a", 0o644, true},
-		{"", "kv export", "a", 0o644, true},
-		{"1", "kv render app", "b", 0o600, false},
-		{"1", "kv render app --mode 0644", "b", 0o644, false},
+		{"kv render app", 0o600},
+		{"kv render app --mode 0644", 0o644},
+		{"kv render app --format env", 0o644},
+		{"kv export", 0o600},
 	} {
-		t.Setenv(cliutil.StrictVariable, c.strict)
-		r := clitest.WantLine(t, c.line+" -o "+c.file, 0, "")
-		if info, err := os.Stat(c.file); err != nil || info.Mode() != c.mode || strings.Contains(r.Err, "all users") != c.warns {
-			t.Errorf("%+v: got %v, %v and %q", c, info, err, r.Err)
+		clitest.WantNoWarning(t, c.line+" -o f")
+		if !clitest.FileHasMode("f", c.mode) {
+			t.Errorf("%s: want mode %v", c.line, c.mode)
 		}
 	}
 }
@@ -66,13 +62,11 @@ func TestKVImport_NamesKeysThatLoseTheirTTL(t *testing.T) {
 		clitest.Succeed(t, "kv", "put", "--ttl", "1h", "app/"+key, "1")
 	}
 	input := `{"key":"first"}{"key":"kept","ttl":"1h"}{"key":"new"}` + strings.Repeat(`{"key":"plain"}`, 200) + `{"key":"last"}`
-	clitest.Run(t, input, "kv", "import", "--prefix", "app/").WantResult(t, 0, `2 keys will no longer expire, such as "app/first"`)
+	clitest.Run(t, input, "kv", "import", "--prefix", "app/").WantResult(t, 1, "no longer expire", "app/first, app/last")
 }
 
-func TestFlags_EmptyValuesThatSelectADefaultAreReported(t *testing.T) {
+func TestFlags_EmptyValuesThatSelectADefaultAreRejected(t *testing.T) {
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a")
-	clitest.WantLine(t, "kv history app/a --since=", 0, "--since is empty")
-	t.Setenv(cliutil.StrictVariable, "1")
 	for _, line := range []string{
 		"kv history app/a --since", "kv history app/a --until", "backup set --to", "backup set --keep",
 		"kv export app/ --output", "kv import --prefix", "kv get app/a --http-addr",
@@ -82,9 +76,9 @@ func TestFlags_EmptyValuesThatSelectADefaultAreReported(t *testing.T) {
 }
 
 func TestRepair_GuardsAddingATTLToAPermanentKey(t *testing.T) {
-	clitest.StartStrictWithKeys(t, "copy/a")
+	clitest.StartInDirWithKeys(t, "copy/a")
 	clitest.SucceedLines(t, "kv put app/a 1 --ttl 1h")
-	const repair = "send app/ --to here/copy/ --mode repair --yes"
+	const repair = "copy send app/ --to here/copy/ --mode repair --yes"
 	clitest.WantLine(t, repair, 1, "lifetime")
-	clitest.SucceedLines(t, repair+" --force")
+	clitest.SucceedLines(t, repair+" --allow lifetime")
 }

@@ -95,9 +95,7 @@ but --journaled or --await was not satisfied.`,
 	conn.Add(cmd)
 	conn.AddReason(cmd)
 	waits.Add(cmd)
-	review.AddFlags(cmd, review.Released{
-		"force": {command.EffectBreakLock, command.EffectLifetime}, "all": {command.EffectMassDelete}, "allow-empty": nil,
-	})
+	review.AddFlags(cmd)
 	return cmd
 }
 
@@ -119,7 +117,10 @@ func parseTxn(file []byte) ([]client.TxnOp, error) {
 	}
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.DisallowUnknownFields()
-	if err := cliutil.PlainJSONError(cliutil.DecodeOnly(d, &wire)); err != nil {
+	if err = cliutil.PlainJSONError(cliutil.DecodeOnly(d, &wire)); err == nil {
+		err = checkRepeatedFields(json.NewDecoder(bytes.NewReader(text)))
+	}
+	if err != nil {
 		return nil, problem.New("see holdfast txn --help for the format", "cannot read the operations: %w", err)
 	}
 
@@ -159,9 +160,36 @@ func parseTxn(file []byte) ([]client.TxnOp, error) {
 				return nil, problem.New("use a duration such as 60s", "operation %d has an invalid TTL: %w", i, err)
 			}
 		}
+		if err := checkIgnoredCondition(i, ops[i]); err != nil {
+			return nil, err
+		}
 	}
 
 	return ops, nil
+}
+
+// checkRepeatedFields reads one valid JSON value, and rejects an object that has a field twice. Package json would keep
+// only the last one, and so drop an operation or its condition.
+func checkRepeatedFields(d *json.Decoder) error {
+	open, err := d.Token()
+	if _, nested := open.(json.Delim); !nested {
+		return err
+	}
+	for seen := map[string]bool{}; d.More(); {
+		if open == json.Delim('{') {
+			token, _ := d.Token()
+			name := strings.ToLower(fmt.Sprint(token))
+			if seen[name] {
+				return fmt.Errorf("an object has the field %q twice, at byte %d", token, d.InputOffset())
+			}
+			seen[name] = true
+		}
+		if err := checkRepeatedFields(d); err != nil {
+			return err
+		}
+	}
+	_, err = d.Token()
+	return err
 }
 
 func reportTxn(cmd *cobra.Command, conn cliutil.Conn, ops []client.TxnOp, res client.TxnResult, meta client.Meta) error {
@@ -195,13 +223,8 @@ func reportTxn(cmd *cobra.Command, conn cliutil.Conn, ops []client.TxnOp, res cl
 	return err
 }
 
-// reviewTxn validates a transaction, and confirms its effects if it writes.
+// reviewTxn confirms the effects of a transaction that writes.
 func reviewTxn(cmd *cobra.Command, c *client.Client, ops []client.TxnOp) (context.Context, error) {
-	for i, op := range ops {
-		if mistake := checkIgnoredCondition(i, op); mistake != nil && cliutil.WarnOrRefuse(cmd.ErrOrStderr(), mistake) != nil {
-			return nil, mistake
-		}
-	}
 	if !slices.ContainsFunc(ops, func(op client.TxnOp) bool { return op.Verb.Writes() }) {
 		return cmd.Context(), nil
 	}

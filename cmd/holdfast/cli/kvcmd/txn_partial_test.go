@@ -7,7 +7,7 @@ import (
 )
 
 func TestTxn_WarnsOfAFilteredTree(t *testing.T) {
-	clitest.StartStrictWithACLs(t, "team/a", "team/secret/x")
+	clitest.StartInDirWithACLs(t, "team/a", "team/secret/x")
 	clitest.EditFile(t, "rules", `key_prefix "team/" {policy="read"} key_prefix "team/secret/" {policy="deny"}`)
 	clitest.EditFile(t, "txn.json", `[{"KV": {"Verb": "get-tree", "Key": "team/"}}]`)
 	clitest.SucceedLines(t, "acl policy put team rules")

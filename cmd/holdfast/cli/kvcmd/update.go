@@ -79,7 +79,7 @@ unknown.`,
 				return err
 			}
 			sum, meta, err := c.Increment(cmd.Context(), args[0], by, opts...)
-			if err != nil {
+			if consistency.Failed(err) {
 				return err
 			}
 
@@ -94,7 +94,6 @@ unknown.`,
 	cmd.Flags().Int64Var(&by, "by", 1, "number to add, which may be negative")
 	cmd.Flags().Int64Var(&least, "min", 0, "lowest result that is allowed (default: no bound)")
 	cmd.Flags().Int64Var(&most, "max", 0, "highest result that is allowed (default: no bound)")
-	cliutil.IgnoreFlags(cmd, "force")
 	cmd.Flags().Var(&ttl, "ttl", "time after which the key expires; applies only if it has no TTL yet")
 	cmd.Flags().StringVar(&once, "idempotency-key", "", "`name` of this increment; repeating it prints the same result without counting again")
 	return cmd
@@ -152,7 +151,6 @@ its current TTL, watchers see it as a change.`,
 	conn.Add(cmd)
 	conn.AddReason(cmd)
 	waits.Add(cmd)
-	cliutil.IgnoreFlags(cmd, "force")
 	cmd.Flags().Var(&ttl, "ttl", "new TTL of the key, such as 60s or 7d (default: its current TTL)")
 	return cmd
 }

@@ -87,16 +87,11 @@ more of them. It prints no delete for a key that the token may not read.`,
 			}
 
 			prefix := strings.Join(args, "")
-			if cliutil.Strict() { // Scripts of earlier releases may rely on an immediate exit.
-				if err := awaitFirstNode(cmd.Context(), c, prefix, opts, stderr); err != nil || cmd.Context().Err() != nil {
-					return err
-				}
-			}
 			if err := checkEmptyPrefix(cmd, args); err != nil {
 				return err
 			}
 			if !reads.Stale {
-				if err := consistency.CatchUpUnderLock(cmd.Context(), c, prefix, stderr); err != nil {
+				if err := consistency.CatchUpUnderLock(cmd.Context(), c, prefix); err != nil {
 					return err
 				}
 			}
@@ -134,23 +129,6 @@ more of them. It prints no delete for a key that the token may not read.`,
 	return cmd
 }
 
-// awaitFirstNode waits until a node can serve prefix, or ctx is done. It fails if none is available within
-// follow.StartTimeout, and leaves all other errors to the watch.
-func awaitFirstNode(ctx context.Context, c *client.Client, prefix string, opts []client.ReadOption, stderr io.Writer) error {
-	served := errors.New("a node serves the prefix")
-	waiting := follow.RetryWarner{Output: stderr, Prefix: "waiting for the cluster: "}
-	for deadline := time.Now().Add(follow.StartTimeout); ; retry.Sleep(ctx, follow.RestartDelay) {
-		err := c.Follow(ctx, prefix, func(*client.Listing) error { return served }, append(slices.Clip(opts), client.Limit(1))...)
-		if ctx.Err() != nil || !cliutil.IsUnavailable(err) {
-			return nil
-		}
-		if time.Now().After(deadline) {
-			return err
-		}
-		waiting.Warn(err)
-	}
-}
-
 // keyWatch holds the state of kv watch.
 type keyWatch struct {
 	c        *client.Client
@@ -174,7 +152,14 @@ type keyWatch struct {
 
 // run prints events until ctx is done, and lists the keys again if the watch cannot continue.
 func (w *keyWatch) run(ctx context.Context, start client.Start) error {
-	err := w.watch(ctx, start, func() {})
+	var err error
+	_ = follow.AwaitCluster(ctx, follow.StartTimeout, w.log, func() error {
+		err = w.watch(ctx, start, func() {})
+		if w.lastID != "" {
+			return nil // The watch has begun, and must not start again.
+		}
+		return err
+	})
 	for ctx.Err() == nil {
 		lost, _ := errors.AsType[*client.Error](err)
 		switch {

@@ -90,7 +90,7 @@ func TestKVWatch_ReportsABriefLossOfRights(t *testing.T) {
 func TestKVWatch_CatchesUpWhenItsRightsReturn(t *testing.T) {
 	clitest.StartBootstrapped(t)
 	deny := func(prefix string) {
-		clitest.Run(t, `key_prefix "w/" {policy="read"} key_prefix "`+prefix+`" {policy="deny"}`, "acl", "policy", "put", "w", "-")
+		clitest.Run(t, `key_prefix "w/" {policy="read"} key_prefix "`+prefix+`" {policy="deny"}`, "acl", "policy", "put", "w", "-", "--allow=expose")
 	}
 	deny("other/")
 	clitest.SucceedLines(t, "kv put w/a/changed 1", "kv put w/a/gone 1", "kv put w/b/hidden 1")

@@ -4,12 +4,10 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 )
 
 func TestKVWatch_ObjectsToAnEmptyPrefix(t *testing.T) {
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a", "apple/a")
-	t.Setenv(cliutil.StrictVariable, "1")
 	// The invalid ID ends a watch that has passed the checks.
 	const invalid = "--after=nonsense"
 	clitest.WantOnStderr(t, 1, "--all", "kv", "watch", "", invalid)

@@ -9,11 +9,11 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 )
 
-func TestLock_WarnsOfAKeyThatExpires(t *testing.T) {
+func TestLock_RefusesAKeyThatExpires(t *testing.T) {
 	l := clitest.NewNode(t)
 	clitest.StartNodeWithKeys(t, l)
 	clitest.Succeed(t, "kv", "put", "--ttl", "1h", "expiring", "1")
-	clitest.WantGuarded(t, "lock expiring -- true", "both a lock and a TTL")
+	clitest.WantLine(t, "lock expiring -- true", 1, "both a lock and a TTL")
 }
 
 func TestLock_DoesNotBlameAHolderForALockDelay(t *testing.T) {
@@ -70,10 +70,6 @@ func TestSessionDestroy_WaitsForAQueuedHolderUnlessForced(t *testing.T) {
 			t.Fatalf("%+v, want the status %d", r, status)
 		}
 	}
-	clitest.Succeed(t, "session", "destroy", hold("--ttl", "1h")) // a script may end its own session
-	wantTry(0)
-
-	t.Setenv("HOLDFAST_STRICT", "1")
 	id := hold("--ttl", "1h")
 	clitest.Succeed(t, "session", "destroy", id)
 	wantTry(cliutil.ExitLockHeld)
@@ -98,12 +94,10 @@ func TestSessionDestroy_ForceEndsOnlyThatSessionsWaits(t *testing.T) {
 		ids[key] = strings.TrimSpace(clitest.Succeed(t, "session", "create", "--ttl", "24h").Out)
 		l.Request("PUT", "/v1/lock/"+key+"?session="+ids[key], "")
 	}
-	t.Setenv("HOLDFAST_STRICT", "1")
 	for range 2 { // a repeat without --force must not end the wait
 		clitest.Succeed(t, "session", "destroy", ids["revoked"])
 		clitest.Succeed(t, "session", "destroy", ids["restored"])
 	}
-	t.Setenv("HOLDFAST_STRICT", "0")
 	l.Request("DELETE", "/v1/kv/deleted?recurse", "")
 	free := func(key string) {
 		t.Helper()
@@ -128,7 +122,6 @@ func TestTxn_GuardsADeleteThatPassesALockToAnotherSession(t *testing.T) {
 	clitest.StartNodeWithKeys(t, l, "a")
 	holder, other := strings.TrimSpace(clitest.Succeed(t, "session", "create").Out), strings.TrimSpace(clitest.Succeed(t, "session", "create").Out)
 	l.Request("PUT", "/v1/kv/k?acquire="+holder, "")
-	t.Setenv("HOLDFAST_STRICT", "1")
 	for status, id := range []string{holder, other} {
 		if r := clitest.Run(t, `[{"KV":{"Verb":"delete","Key":"k"}},{"KV":{"Verb":"lock","Key":"k","Session":"`+id+`"}}]`, "txn", "-"); r.Status != status {
 			t.Errorf("%+v, want the status %d", r, status)
@@ -136,8 +129,7 @@ func TestTxn_GuardsADeleteThatPassesALockToAnotherSession(t *testing.T) {
 	}
 }
 
-func TestLock_ObjectsToADelayThatEndsBeforeTheCommandIsKilled(t *testing.T) {
+func TestLock_AcceptsAShortLockDelay(t *testing.T) {
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "a")
-	clitest.WantGuarded(t, "lock --lock-delay 1s job -- true", "use at least 5s")
-	clitest.WantNoWarning(t, "lock --lock-delay 5s job -- true")
+	clitest.WantNoWarning(t, "lock --lock-delay 0s job -- true", "lock --lock-delay 5s job -- true")
 }

@@ -42,6 +42,7 @@ func NewCommand() *cobra.Command {
 		conn  cliutil.Conn
 		opts  client.LockOptions
 		delay time.Duration
+		leave bool
 	)
 	cmd := &cobra.Command{
 		Use:   "lock [flags] KEY -- COMMAND [ARG]...",
@@ -51,12 +52,14 @@ value and flags. If the node is behind, COMMAND waits up to a minute for it, so
 that reads there show the previous holder's writes.
 
 If the lock is lost or holdfast receives a termination signal, COMMAND and its
-child processes get SIGTERM. Any that remain get SIGKILL 5 seconds after the
-lock is lost or COMMAND exits, or on a second signal.
+child processes are asked to stop once: they get SIGTERM, unless that signal or
+Ctrl-C has already reached them. Any that remain get SIGKILL 5 seconds after the
+lock is lost or COMMAND exits, or on a second signal. After the loss of the lock,
+a shorter --lock-delay shortens that time.
 
-If COMMAND exits and leaves processes running, they continue without the lock,
-and holdfast warns. In strict mode, or if a signal has killed COMMAND, they are
-stopped in the same way before the lock is released.
+If COMMAND exits and leaves processes running, they are stopped in the same way
+before the lock is released. If COMMAND starts a daemon that needs no lock, use
+--leave-running.
 
 A job that stays suspended (Ctrl-Z) for two thirds of --ttl, or for --lock-delay
 (at least 1s), loses the lock, and COMMAND is killed before it can resume. On
@@ -91,18 +94,13 @@ succeeded but the cluster was unavailable for the release; 1 on other failures.`
 			if cmd.Flags().Changed("lock-delay") {
 				opts.LockDelay = &delay
 			}
-			if delay < lockKillAfter {
-				if err := cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("use at least "+lockKillAfter.String(),
-					"with --lock-delay %v, the next holder of a lost lock can start before this command has been killed", delay)); err != nil {
-					return err
-				}
-			}
 
 			conn.OnHealth = follow.ReportLock(cmd.ErrOrStderr())
 			c, err := conn.Open()
 			if err != nil {
 				return err
 			}
+			defer c.Close()
 			defer trapSignals(cmd)()
 
 			if err := checkPermanent(cmd, c, args[0]); err != nil {
@@ -125,7 +123,10 @@ succeeded but the cluster was unavailable for the release; 1 on other failures.`
 				_ = unlock(cmd, l) // otherwise the lock expires
 				return cliutil.WithStatus(1, fmt.Errorf("the command was not started: %w", err))
 			}
-			return runLocked(cmd, l, lockEnvironment(c, address), maxSuspension(opts.TTL, delay), args[1:])
+			return runLocked(cmd, l, job{
+				line: args[1:], env: lockEnvironment(c, address), leaveRunning: leave,
+				suspension: maxSuspension(opts.TTL, delay), lostGrace: min(delay, lockKillAfter),
+			})
 		},
 	}
 
@@ -134,6 +135,7 @@ succeeded but the cluster was unavailable for the release; 1 on other failures.`
 	cmd.Flags().DurationVar(&opts.TTL, "ttl", 15*time.Second, "session TTL: the minimum time that the lock stays held if this process dies")
 	cmd.Flags().DurationVar(&delay, "lock-delay", 15*time.Second, "time during which a lost lock cannot be acquired again")
 	cmd.Flags().BoolVar(&opts.Try, "try", false, "exit instead of waiting if the lock is held")
+	cmd.Flags().BoolVar(&leave, "leave-running", false, "let the processes that COMMAND leaves running, such as a daemon, continue without the lock")
 	return cmd
 }
 
@@ -170,7 +172,7 @@ func trapSignals(cmd *cobra.Command) (stop func()) {
 	signal.Notify(signals, cliutil.StopSignals(syscall.SIGQUIT, syscall.SIGALRM, syscall.SIGUSR1, syscall.SIGUSR2)...)
 	go func() {
 		if awaitSecondSignal(signals, done, end) {
-			proctree.Signal(syscall.SIGKILL)
+			proctree.Kill()
 			signal.Stop(signals)
 		}
 	}()
@@ -208,9 +210,8 @@ func maxSuspension(ttl, lockDelay time.Duration) time.Duration {
 	return min(ttl*2/3, max(lockDelay, time.Second))
 }
 
-// handleLeftovers stops the processes that the named command has left running. It only warns outside strict
-// mode if the command was not killed, because a script may start a daemon on purpose.
-func handleLeftovers(cmd *cobra.Command, name string, killed bool) {
+// awaitLeftovers gives the processes that the named command has left running time to exit, and warns if they do not.
+func awaitLeftovers(cmd *cobra.Command, name string) {
 	left := proctree.Descendants()
 	for end := time.Now().Add(leftoverGrace); len(left) > 0 && time.Now().Before(end); left = proctree.Descendants() {
 		time.Sleep(10 * time.Millisecond)
@@ -218,50 +219,59 @@ func handleLeftovers(cmd *cobra.Command, name string, killed bool) {
 	if len(left) == 0 {
 		return
 	}
-	found := fmt.Sprintf("%s has left processes running, such as pid %d", name, left[0])
-	if !killed && !cliutil.Strict() {
-		cliutil.Warner(cmd)(found + "; they continue without the lock, so make the command wait for them if they need it")
-		return
-	}
-	cliutil.Warner(cmd)(found + "; stopping them before the lock is released")
-	proctree.Stop(lockKillAfter)
+	cliutil.Warnf(cmd, "%s has left processes running, such as pid %d; stopping them before the lock is released; "+
+		"make the command wait for them, or use --leave-running if they need no lock", name, left[0])
 }
 
-// runLocked runs a child command while holding l, and then releases l. env has further variables for it.
-// The child is killed if it stays suspended for the given time.
-func runLocked(cmd *cobra.Command, l *client.Lock, env []string, suspension time.Duration, line []string) error {
+// job describes the child command.
+type job struct {
+	line         []string
+	env          []string      // further variables
+	suspension   time.Duration // how long it may stay suspended
+	lostGrace    time.Duration // how long it may run after the lock is lost
+	leaveRunning bool
+}
+
+// runLocked runs a child command while holding l, and then releases l.
+func runLocked(cmd *cobra.Command, l *client.Lock, j job) error {
+	line := j.line
 	child := exec.CommandContext(l.Context(), line[0], line[1:]...)
 	// The child is the user's own program, and may use the terminal.
 	child.Stdin, child.Stdout, child.Stderr = cmd.InOrStdin(), termsafe.Unwrap(cmd.OutOrStdout()), termsafe.Unwrap(cmd.ErrOrStderr())
 	session := "HOLDFAST_LOCK_SESSION=" + l.Session
 	child.Env = append(os.Environ(), "HOLDFAST_LOCK_KEY="+l.Key, session, fmt.Sprint(consistency.FenceVariable+"=", l.Fence))
-	child.Env = append(child.Env, env...)
+	child.Env = append(child.Env, j.env...)
 
+	proctree.Track()
+	relay := proctree.StartRelay()
+	defer relay.Close()
 	// Signal all descendants, not just the child. Otherwise the processes that a script started
 	// would keep running alongside the next lock holder.
-	child.Cancel = func() error { proctree.Signal(syscall.SIGTERM); return nil }
+	child.Cancel = func() error { relay.Terminate(); return nil }
 	child.WaitDelay = lockKillAfter
 	// If this process is killed, the child must not keep running after the lock has expired.
 	child.SysProcAttr = proctree.KilledWithParent()
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 
-	proctree.Track()
 	dog := proctree.StartWatchdog(session, cmd.ErrOrStderr())
-	endLimit := proctree.LimitSuspension(suspension)
+	endLimit := proctree.LimitSuspension(j.suspension)
 
 	err := child.Start()
 	if err == nil {
 		dog.Watch(child.Process.Pid)
-		// Forward an interrupt of this process to the child command.
-		stop := context.AfterFunc(cmd.Context(), func() { proctree.Signal(syscall.SIGTERM) })
+		stop := context.AfterFunc(cmd.Context(), func() { relay.AskToStop(lockKillAfter) })
+		endGrace := killWhenLost(l, j.lostGrace)
 		err = child.Wait()
-		if cmd.Context().Err() == nil && l.Context().Err() == nil {
-			handleLeftovers(cmd, line[0], child.ProcessState.ExitCode() < 0)
+		stopsLeftovers := !j.leaveRunning || child.ProcessState.ExitCode() < 0
+		if stopsLeftovers && cmd.Context().Err() == nil && l.Context().Err() == nil {
+			awaitLeftovers(cmd, line[0])
 		}
-		if !stop() || l.Context().Err() != nil {
-			proctree.Stop(lockKillAfter)
+		if !stop() || l.Context().Err() != nil || stopsLeftovers {
+			relay.AskToStop(lockKillAfter)
+			proctree.Await(lockKillAfter)
 		}
+		endGrace()
 	}
 
 	killed := endLimit()
@@ -275,7 +285,7 @@ func runLocked(cmd *cobra.Command, l *client.Lock, env []string, suspension time
 	switch {
 	case killed:
 		return cliutil.WithStatus(cliutil.ExitLockLost, problem.New("check the command's results, and run it again",
-			"%s was killed, because it was suspended for %v and the lock on %s could not be kept", line[0], suspension.Round(time.Second/10), l.Key))
+			"%s was killed, because it was suspended for %v and the lock on %s could not be kept", line[0], j.suspension.Round(time.Second/10), l.Key))
 	case errors.Is(uerr, client.ErrLockLost):
 		why := strings.TrimPrefix(uerr.Error(), client.ErrLockLost.Error())
 		return cliutil.WithStatus(cliutil.ExitLockLost, problem.New("another holder may have run at the same time, so check the command's results",
@@ -294,6 +304,17 @@ func runLocked(cmd *cobra.Command, l *client.Lock, env []string, suspension time
 		return fmt.Errorf("the command finished, but the lock could not be released and will expire instead: %w", uerr)
 	}
 	return nil
+}
+
+// killWhenLost kills all descendants when l has been lost for the given time, unless end is called first.
+func killWhenLost(l *client.Lock, grace time.Duration) (end func()) {
+	ctx, end := context.WithCancel(context.Background())
+	context.AfterFunc(l.Context(), func() {
+		if retry.Sleep(ctx, grace) && ctx.Err() == nil {
+			proctree.Kill()
+		}
+	})
+	return end
 }
 
 // unlock releases l, even if the command has been interrupted.
@@ -319,16 +340,16 @@ func awaitReplica(cmd *cobra.Command, c *client.Client, l *client.Lock) (address
 			return "", errors.Join(context.Cause(cmd.Context()), context.Cause(l.Context()))
 		case err != nil && !errors.Is(err, command.ErrKeyNotFound):
 			if !cliutil.IsUnreadable(err) {
-				cliutil.Warner(cmd)(fmt.Sprintf("cannot check whether the node has the writes of the previous holder, so read with --consistent: %v", err))
+				cliutil.Warnf(cmd, "cannot check whether the node has the writes of the previous holder, so read with --consistent: %v", err)
 			}
 			return "", nil
 		case max(meta.Index, meta.Applied) >= l.Fence:
 			return meta.Address, nil
 		case time.Since(began) > replicaWait:
-			return "", cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("use another node, or read with --consistent", "%s %s", meta.Address, hazard))
+			return "", problem.New("use another node", "%s %s", meta.Address, hazard)
 		case time.Since(began) > time.Second && !noted:
 			noted = true
-			fmt.Fprintf(cmd.ErrOrStderr(), "note: waiting, because %s %s\n", meta.Address, hazard)
+			cmd.PrintErrf("note: waiting, because %s %s\n", meta.Address, hazard)
 		}
 		backoff.Wait(cmd.Context())
 	}
@@ -352,9 +373,11 @@ func lockEnvironment(c *client.Client, address string) (env []string) {
 func checkPermanent(cmd *cobra.Command, c *client.Client, key string) error {
 	ctx, cancel := context.WithTimeout(cmd.Context(), cliutil.LookupTimeout)
 	defer cancel()
-	if r, _, _ := c.Get(ctx, key, client.Consistent()); r.TTL == 0 {
-		return nil
+	for _, mode := range []client.ReadOption{client.Stale(), client.Consistent()} { // only an objection needs the leader
+		if r, _, _ := c.Get(ctx, key, mode); r.TTL == 0 {
+			return nil
+		}
 	}
-	return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("use separate keys for the lock and for the value that expires",
-		"%s would have both a lock and a TTL, and its expiry would interrupt the lock's holder", key))
+	return problem.New("use separate keys for the lock and for the value that expires",
+		"%s would have both a lock and a TTL, and its expiry would interrupt the lock's holder", key)
 }

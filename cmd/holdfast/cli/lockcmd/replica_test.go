@@ -65,7 +65,7 @@ func TestKVGet_IsConsistentUnderALock(t *testing.T) {
 	}
 }
 
-func TestFollowers_StartFromCurrentKeysUnderALock(t *testing.T) {
+func TestWatchers_StartFromCurrentKeysUnderALock(t *testing.T) {
 	l := clitest.NewNode(t)
 	clitest.StartNodeWithKeys(t, l, "app/a")
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: l.Config.HTTP})
@@ -78,7 +78,6 @@ func TestFollowers_StartFromCurrentKeysUnderALock(t *testing.T) {
 	defer cutOff.Close()
 	t.Chdir(t.TempDir())
 	t.Setenv("HOLDFAST_HTTP_ADDR", cutOff.URL)
-	t.Setenv("HOLDFAST_STRICT", "1")
 	t.Setenv(consistency.FenceVariable, "7")
 	for _, line := range []string{"exec --prefix app/ -- true", "kv pull --watch app/ dir", "kv render --watch app/ -o f", "kv watch --init app/"} {
 		if r := clitest.Run(t, "", strings.Fields(line)...); r.Status == 0 || !strings.Contains(r.Err, "previous holder") {

@@ -48,7 +48,7 @@ func newSessionList() *cobra.Command {
 			}
 			reads.Report(cmd.ErrOrStderr(), meta)
 			if meta.Edge {
-				fmt.Fprintf(cmd.ErrOrStderr(), "warning: this node is an edge, which lists only the sessions of site %s\n", meta.Site)
+				cmd.PrintErrf("warning: this node is an edge, which lists only the sessions of site %s\n", meta.Site)
 			}
 			return display.WideTable(cmd, &conn, sessions, sessionRows(sessions), 0)
 		},
@@ -96,10 +96,10 @@ session's behaviour is "delete". Destroying a session that does not exist is not
 an error.
 
 Its locks are free after its lock-delay, as in Consul. The locks of "holdfast
-lock", the Go client and /v1/lock also wait for the session's TTL, on a terminal
-and in strict mode, because their holder may be cut off and still running. If you
-know that it has stopped, use --force. At a voter or learner, --force also ends
-the waits that an earlier destroy or the deletion of a key has started.`,
+lock", the Go client and /v1/lock also wait for the session's TTL, because their
+holder may be cut off and still running. If you know that it has stopped, use
+--force. At a voter or learner, --force also ends the waits that an earlier
+destroy or the deletion of a key has started.`,
 		Example: `  holdfast session destroy adf4238a-882b-9ddc-4a9d-5b6758e4159e`,
 		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -122,7 +122,7 @@ the waits that an earlier destroy or the deletion of a key has started.`,
 			existed := !errors.Is(absent, command.ErrSessionNotFound)
 
 			var meta client.Meta
-			if force || !existed || !cliutil.MustConfirm(cmd, false) { // a script may be the session's own client
+			if force || !existed {
 				meta, err = c.DestroySessionWith(cmd.Context(), args[0], opts...)
 			} else {
 				meta, err = revokeSession(cmd, c, args[0], opts)
@@ -174,25 +174,23 @@ func freeRetainedLocks(cmd *cobra.Command, c *client.Client, id string, destroye
 	case unlisted != nil && !destroyed:
 		return nil, problem.New(remedy, "cannot find all locks that wait for the session: %w", unlisted)
 	case unlisted != nil:
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: cannot find all locks that wait for the session: %v; %s\n", unlisted, remedy)
+		cmd.PrintErrf("warning: cannot find all locks that wait for the session: %v; %s\n", unlisted, remedy)
 	case len(freed) == 0 && !destroyed:
-		fmt.Fprintln(cmd.ErrOrStderr(), "note: no lock was freed; if one still waits for the session, use a voter or learner, and a token that may write its key")
+		cmd.PrintErrln("note: no lock was freed; if one still waits for the session, use a voter or learner, and a token that may write its key")
 	}
 	slices.Sort(freed)
 	return freed, nil
 }
 
-// revokeSession destroys a session, and gives the holder of a queued lock time to stop if the cluster supports that.
+// revokeSession destroys a session, and gives the holder of a queued lock time to stop.
 func revokeSession(cmd *cobra.Command, c *client.Client, id string, opts []client.WriteOption) (client.Meta, error) {
 	meta, err := c.RevokeSession(cmd.Context(), id, append(opts, client.OnlyQueued())...)
-	if errors.Is(err, command.ErrCommandLevel) {
-		return c.DestroySessionWith(cmd.Context(), id, opts...)
-	} else if err != nil {
+	if err != nil {
 		return meta, err
 	}
 	retained, _, _ := c.RetainedLocks(cmd.Context(), "") // only for the note
 	if slices.Contains(slices.Collect(maps.Values(retained)), id) {
-		fmt.Fprintln(cmd.ErrOrStderr(), "note: the session's locks stay unavailable for its TTL plus its lock-delay, so that its client can stop; once it has, repeat the command with --force")
+		cmd.PrintErrln("note: the session's locks stay unavailable for its TTL plus its lock-delay, so that its client can stop; once it has, repeat the command with --force")
 	}
 	return meta, nil
 }
@@ -247,7 +245,7 @@ To run a command under a lock, use "holdfast lock", which manages its own sessio
 			}
 
 			id, meta, err := c.CreateSession(cmd.Context(), session, opts...)
-			if err != nil {
+			if consistency.Failed(err) {
 				return err
 			}
 			// The session exists even if the wait has failed, so the caller needs its ID.

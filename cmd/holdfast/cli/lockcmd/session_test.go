@@ -27,27 +27,3 @@ func TestSessionDestroy_ReportsWhetherSessionExisted(t *testing.T) {
 	clitest.Run(t, "", "session", "destroy", "typo").WantOutput(t, "there was no session typo; list the sessions with holdfast session list\n")
 	clitest.Run(t, "", "session", "destroy", "typo", "--json").WantOutput(t, "{\n  \"OK\": true,\n  \"Index\": 7,\n  \"Existed\": false\n}\n")
 }
-
-func TestSessionDestroy_WorksAtAnOlderNode(t *testing.T) {
-	mux := http.NewServeMux()
-	for route, body := range map[string]string{"/v1/session/info/s": `[{"ID":"s","TTL":"1m"}]`, "/v1/session/destroy/s": "true"} {
-		mux.HandleFunc(route, func(w http.ResponseWriter, _ *http.Request) {
-			w.Header().Set("X-Consul-Index", "7")
-			_, _ = io.WriteString(w, body)
-		})
-	}
-	mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("Content-Type", "application/json")
-		w.WriteHeader(http.StatusNotFound)
-		_, _ = io.WriteString(w, `{"error":"unknown_path","message":"Invalid path"}`)
-	})
-	s := httptest.NewServer(mux)
-	defer s.Close()
-	t.Setenv("HOLDFAST_HTTP_ADDR", s.URL)
-	for _, strict := range []string{"0", "1"} {
-		t.Setenv("HOLDFAST_STRICT", strict)
-		if r := clitest.Run(t, "", "session", "destroy", "s"); r.Status != 0 {
-			t.Errorf("with strict=%s: %+v", strict, r)
-		}
-	}
-}

@@ -5,7 +5,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/review"
+	"github.com/holdfast-db/holdfast/command"
 )
 
 func newAdvanceRevision() *cobra.Command {
@@ -18,9 +18,9 @@ disks of all voters were reverted. The leader also skips revisions by itself
 if a learner, edge, backup or journal reveals the loss.
 
 Keys and history are kept. Sessions with a TTL can no longer be renewed, so
-their clients lose their locks. No locks are granted for the longest TTL
-and lock delay that the cluster has lately used, and at least 30 seconds, so
-that the holders of lost locks can stop. The jump cannot be undone.`,
+their clients lose their locks. No locks are granted until you run "holdfast
+operator lock-pause end", because the holders of lost locks may still be
+running. The jump cannot be undone.`,
 		Example: `  holdfast operator advance-revision
   holdfast operator advance-revision --after-rev 4295015508 --yes`,
 		Args: cliutil.Args(0, 0),
@@ -28,24 +28,13 @@ that the holders of lost locks can stop. The jump cannot be undone.`,
 	after := cmd.Flags().Uint64("after-rev", 0, "highest revision or fencing token known to have been issued")
 	yes := cmd.Flags().Bool("yes", false, cliutil.YesHelp)
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
-		action := "advance the revision and pause all locks"
-		if !cliutil.Strict() {
-			action += " for a limited time, which may not stop a holder without a TTL or with a new, longer one"
-		}
-		if err := cliutil.Confirm(cmd, *yes, action); err != nil {
-			return err
-		}
-		if err := review.CheckEarlierHolders(cmd, c); err != nil {
+		if err := cliutil.Confirm(cmd, *yes, "advance the revision and pause all locks"); err != nil {
 			return err
 		}
 		revision, _, err := c.AdvanceRevision(cmd.Context(), *after)
 		if err != nil {
 			return err
 		}
-		pause := "locks are paused for at least 30s"
-		if cliutil.Strict() {
-			pause = review.LocksStayPaused
-		}
-		return conn.Line(cmd, struct{ Revision uint64 }{revision}, "the cluster is now at revision %d; %s", revision, pause)
+		return conn.Line(cmd, struct{ Revision uint64 }{revision}, "the cluster is now at revision %d; %s", revision, command.LocksStayPaused)
 	})
 }

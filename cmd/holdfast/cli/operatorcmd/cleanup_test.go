@@ -5,12 +5,10 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 )
 
 func TestAutopilotSetConfig_WarnsOfTheCleanupOfLearners(t *testing.T) {
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "a")
-	t.Setenv(cliutil.StrictVariable, "1")
 	enable := []string{"operator", "autopilot", "set-config", "--cleanup-dead-servers"}
 	if r := clitest.Run(t, "", enable...); r.Status != 0 || !strings.Contains(r.Err, "--learner-cleanup-time") {
 		t.Errorf("cleanup was enabled without a warning about learners: %+v", r)

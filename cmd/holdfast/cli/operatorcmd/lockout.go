@@ -49,7 +49,8 @@ lockout takes effect even then.`,
 	cmd.Flags().StringVar(&r.Node, "node", "", "name or ID of the node to lock out")
 	cmd.Flags().StringVar(&r.Site, "site", "", "site to lock out; with --node, the site of that node")
 	cmd.Flags().BoolVar(&r.Force, "force", false, "record the lockout even if no member matches, which requires --site")
-	review.AddFlags(cmd, review.Released{"force": {command.EffectLockOut}})
+	review.AddFlags(cmd)
+	review.AcceptWith(cmd, "force", command.EffectLockOut)
 	yes := cmd.Flags().Bool("yes", false, cliutil.YesHelp)
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		if r.Node == "" && r.Site == "" {
@@ -209,6 +210,6 @@ func checkTokenAuthority(cmd *cobra.Command, c *client.Client, token pki.JoinTok
 	if err != nil || (status.TLS != nil && slices.Contains(status.TLS.Authorities, token.Authority)) {
 		return nil // A revocation must not depend on this read.
 	}
-	return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("check --http-addr",
-		"this cluster does not use the join token's CA, so the command has no effect on the cluster that does"))
+	return problem.New("check --http-addr",
+		"this cluster does not use the join token's CA, so the command has no effect on the cluster that does")
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/display"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/review"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
@@ -20,17 +19,12 @@ func newLockPause() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "lock-pause end|indefinite|DURATION",
 		Short: "End or extend the pause of locks after a recovery",
-		Long: `After a recovery, the cluster grants no locks for the longest TTL and lock delay
-that it knows of, so that earlier holders can stop. holdfast doctor shows the
-remaining time. That may be too short if a holder has no TTL, has a longer TTL
-than the recovered data records, or can still reach the old cluster. In strict
-mode, a rebuild, promote-site and advance-revision therefore pause locks until
-you end the pause.
+		Long: `After a recovery, the cluster grants no locks, because it may have lost the
+record of a holder that is still running. holdfast doctor shows such a pause.
 
-Use "end" once you know that all those holders have stopped. This also frees the
-locks that were held without a TTL. With a duration, all locks are paused for
-at least that long from now. With "indefinite", they are paused until you use
-"end".`,
+Use "end" once you know that all earlier holders have stopped. With a duration,
+all locks are paused for at least that long from now. With "indefinite", they
+are paused until you use "end".`,
 		Example: `  holdfast operator lock-pause end
   holdfast operator lock-pause 10m15s --yes`,
 		Args: cliutil.Args(1, 1),
@@ -51,7 +45,7 @@ at least that long from now. With "indefinite", they are paused until you use
 		} else if length > 0 {
 			action, result = fmt.Sprintf("pause all locks for %v, in place of the current pause", length), fmt.Sprintf("locks are paused for %v", length)
 		} else if args[0] == "indefinite" {
-			length, action, result = command.IndefinitePause, "pause all locks until you end the pause", review.LocksStayPaused
+			length, action, result = command.IndefinitePause, "pause all locks until you end the pause", command.LocksStayPaused
 		} else if args[0] != "end" {
 			return problem.New("use end, indefinite, or a positive duration such as 10m", "invalid pause %q", args[0])
 		}
@@ -82,10 +76,10 @@ at least that long from now. With "indefinite", they are paused until you use
 func noteRetainedLocks(cmd *cobra.Command, c *client.Client) bool {
 	retained, _, err := c.RetainedLocks(cmd.Context(), "", client.Consistent())
 	for _, key := range slices.Sorted(maps.Keys(retained)) {
-		fmt.Fprintf(cmd.ErrOrStderr(), "note: the lock on %q %s\n", key, display.Retention(retained[key]))
+		cmd.PrintErrf("note: the lock on %q %s\n", key, display.Retention(retained[key]))
 	}
 	if err != nil {
-		fmt.Fprintln(cmd.ErrOrStderr(), "note: cannot check all locks:", err)
+		cmd.PrintErrln("note: cannot check all locks:", err)
 	}
 	return len(retained) > 0 || err != nil
 }

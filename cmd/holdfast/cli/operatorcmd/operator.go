@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
@@ -140,8 +141,8 @@ func warnOfOfflineEdges(cmd *cobra.Command, c *client.Client) {
 		}
 	}
 	if len(offline) > 0 {
-		cliutil.Warner(cmd)(fmt.Sprintf("offline edges (%s) cannot learn new addresses; until they are back, keep a voter or spare at a peer address that they know",
-			cliutil.Some(offline, 5)))
+		cliutil.Warnf(cmd, "offline edges (%s) cannot learn new addresses; until they are back, keep a voter or spare at a peer address that they know",
+			cliutil.Some(offline, 5))
 	}
 }
 
@@ -286,18 +287,28 @@ func newAutopilotGet() *cobra.Command {
 	})
 }
 
+// autopilotSettings returns the fields of a as flags, whose names are those that the user knows.
+func autopilotSettings(a *client.Autopilot) *pflag.FlagSet {
+	fs := pflag.NewFlagSet("", pflag.ContinueOnError)
+	duration := func(d *client.Duration, name, usage string) {
+		fs.DurationVar((*time.Duration)(d), name, time.Duration(*d), usage)
+	}
+	fs.BoolVar(&a.CleanupDeadServers, "cleanup-dead-servers", a.CleanupDeadServers,
+		"remove long-dead members automatically; a removed node rejoins if it comes back")
+	duration(&a.DeadServerTime, "dead-server-time", "time without a report after which a voter is dead and a spare replaces it")
+	duration(&a.LastContactThreshold, "last-contact-threshold", "maximum time that a healthy member's half-second report may be overdue")
+	duration(&a.LearnerCleanupTime, "learner-cleanup-time", "time after which a dead learner is removed")
+	fs.Uint64Var(&a.MaxTrailingLogs, "max-trailing-logs", a.MaxTrailingLogs, "maximum number of Raft log entries that a healthy member may lag by")
+	fs.Uint64Var(&a.MinQuorum, "min-quorum", a.MinQuorum, "minimum number of voters to keep when removing dead ones (0 means 3)")
+	duration(&a.ServerStabilizationTime, "server-stabilization-time", "time that a member must be healthy before it becomes a voter")
+	duration(&a.VoterCleanupTime, "voter-cleanup-time", "time after which a dead voter or spare is removed")
+	return fs
+}
+
 func writeAutopilot(cmd *cobra.Command, conn *cliutil.Conn, a client.Autopilot) error {
-	return conn.Table(cmd, a, [][]string{
-		{"SETTING", "VALUE"},
-		{"cleanup-dead-servers", fmt.Sprint(a.CleanupDeadServers)},
-		{"dead-server-time", a.DeadServerTime.String()},
-		{"last-contact-threshold", a.LastContactThreshold.String()},
-		{"learner-cleanup-time", a.LearnerCleanupTime.String()},
-		{"max-trailing-logs", fmt.Sprint(a.MaxTrailingLogs)},
-		{"min-quorum", fmt.Sprint(a.MinQuorum)},
-		{"server-stabilization-time", a.ServerStabilizationTime.String()},
-		{"voter-cleanup-time", a.VoterCleanupTime.String()},
-	})
+	rows := [][]string{{"SETTING", "VALUE"}}
+	autopilotSettings(&a).VisitAll(func(f *pflag.Flag) { rows = append(rows, []string{f.Name, f.Value.String()}) })
+	return conn.Table(cmd, a, rows)
 }
 
 func newAutopilotSet() *cobra.Command {
@@ -311,28 +322,7 @@ changed.`,
 	}
 
 	fs := cmd.Flags()
-	// given maps each flag to a function that copies the flag's value into the configuration.
-	given := map[string]func(a *client.Autopilot){
-		"cleanup-dead-servers":      func(a *client.Autopilot) { a.CleanupDeadServers = requested.CleanupDeadServers },
-		"dead-server-time":          func(a *client.Autopilot) { a.DeadServerTime = requested.DeadServerTime },
-		"last-contact-threshold":    func(a *client.Autopilot) { a.LastContactThreshold = requested.LastContactThreshold },
-		"learner-cleanup-time":      func(a *client.Autopilot) { a.LearnerCleanupTime = requested.LearnerCleanupTime },
-		"max-trailing-logs":         func(a *client.Autopilot) { a.MaxTrailingLogs = requested.MaxTrailingLogs },
-		"min-quorum":                func(a *client.Autopilot) { a.MinQuorum = requested.MinQuorum },
-		"server-stabilization-time": func(a *client.Autopilot) { a.ServerStabilizationTime = requested.ServerStabilizationTime },
-		"voter-cleanup-time":        func(a *client.Autopilot) { a.VoterCleanupTime = requested.VoterCleanupTime },
-	}
-
-	duration := func(d *client.Duration, name, usage string) { fs.DurationVar((*time.Duration)(d), name, 0, usage) }
-	fs.BoolVar(&requested.CleanupDeadServers, "cleanup-dead-servers", false, "remove long-dead members automatically; a removed node rejoins if it comes back")
-	duration(&requested.DeadServerTime, "dead-server-time", "time without a report after which a voter is dead and a spare replaces it")
-	duration(&requested.LastContactThreshold, "last-contact-threshold", "maximum time that a healthy member's half-second report may be overdue")
-	duration(&requested.LearnerCleanupTime, "learner-cleanup-time", "time after which a dead learner is removed")
-	fs.Uint64Var(&requested.MaxTrailingLogs, "max-trailing-logs", 0, "maximum number of Raft log entries that a healthy member may lag by")
-	fs.Uint64Var(&requested.MinQuorum, "min-quorum", 0, "minimum number of voters to keep when removing dead ones (0 means 3)")
-	duration(&requested.ServerStabilizationTime, "server-stabilization-time", "time that a member must be healthy before it becomes a voter")
-	duration(&requested.VoterCleanupTime, "voter-cleanup-time", "time after which a dead voter or spare is removed")
-
+	fs.AddFlagSet(autopilotSettings(&requested))
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		a, _, err := c.Autopilot(cmd.Context())
 		if err != nil {
@@ -344,11 +334,11 @@ changed.`,
 			cliutil.Warner(cmd)(hazard + "; set --learner-cleanup-time above the longest outage of a site")
 		}
 
-		for name, take := range given {
-			if fs.Changed(name) {
-				take(&a)
+		autopilotSettings(&a).VisitAll(func(f *pflag.Flag) {
+			if given := fs.Lookup(f.Name); given.Changed {
+				_ = f.Value.Set(given.Value.String()) // It has been parsed once already.
 			}
-		}
+		})
 		ok, _, err := c.SetAutopilot(cmd.Context(), a)
 		if err != nil {
 			return err

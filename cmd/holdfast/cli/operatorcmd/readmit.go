@@ -67,8 +67,8 @@ Send the command to a voter. You can do so before the site's link returns.`,
 // warnOfRetiredCA names the nodes that have missed a CA rotation, as far as the voter knows them.
 func warnOfRetiredCA(cmd *cobra.Command, c *client.Client) {
 	if s, _, err := c.ReplicaStatus(cmd.Context()); err == nil && s.TLS != nil && len(s.TLS.WithRetiredCA) > 0 {
-		cliutil.Warner(cmd)(fmt.Sprintf("a readmission is not enough for %s, because %s: %s",
-			cliutil.Some(s.TLS.WithRetiredCA, cliutil.SitesShown), command.RetiredCA, command.RetiredCARemedy))
+		cliutil.Warnf(cmd, "a readmission is not enough for %s, because %s: %s",
+			cliutil.Some(s.TLS.WithRetiredCA, cliutil.SitesShown), command.RetiredCA, command.RetiredCARemedy)
 	}
 }
 

@@ -99,7 +99,7 @@ To review the saved changes and apply them, run "holdfast recover --from FILE".`
 				return err
 			}
 			if r.unreported != nil {
-				cliutil.Warner(cmd)(fmt.Sprintf("%s: %v", command.UnreportedLocks, r.unreported))
+				cliutil.Warnf(cmd, "%s: %v", command.UnreportedLocks, r.unreported)
 			}
 
 			if asJSON {

@@ -15,11 +15,11 @@ func newSafeguards() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "safeguards [enforce|warn]",
 		Short: "Show or set whether the cluster enforces safeguards",
-		Long: `Show or set how the cluster treats a change with harmful effects, such as exposing
-keys. With "warn", the default, it reports them. With "enforce", it refuses the
-change unless --allow accepts them. Plain writes and Consul's clients are not
-affected. Finish any upgrade of the members before you enforce safeguards.`,
-		Example:   `  holdfast operator safeguards enforce`,
+		Long: `Show or set how the HTTP API treats a request with harmful effects, such as
+exposing keys. With "enforce", the default, it refuses the request unless the
+parameter allow accepts them. With "warn", it only reports them. The CLI always
+refuses them, and plain writes and Consul's clients are not affected.`,
+		Example:   `  holdfast operator safeguards`,
 		Args:      cliutil.Args(0, 1),
 		ValidArgs: []string{"enforce", "warn"},
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 func TestSafeguards_SurviveARestore(t *testing.T) {
-	clitest.StartStrictWithACLs(t, "a")
+	clitest.StartInDirWithACLs(t, "a")
 	clitest.SucceedLines(t, "operator safeguards warn", "snapshot save s.snap")
 	clitest.WantLine(t, "operator safeguards --json", 0, "false")
 	clitest.Enforce(t, "")
@@ -24,7 +24,6 @@ func TestSafeguards_RefuseAdministrativeEffectsUntilAllowed(t *testing.T) {
 	clitest.WantNoWarning(t, "sites label shop-1,shop-2 ring=a", "sites set shop-* --prefix config/",
 		"acl role put team --policy app", "acl token create --role team --policy app --site ring=a", "acl mode deny --yes")
 	for _, c := range []struct{ line, kind string }{
-		{"sites set shop-* --prefix config/ --prefix shops/{site}/", "expose"},
 		{"sites label shop-1,shop-2 ring=b", "lock-out"},
 		{"sites unset shop-*", "expose"},
 		{"acl role delete team", "lock-out"},

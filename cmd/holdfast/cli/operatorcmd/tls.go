@@ -37,7 +37,7 @@ it may cut off.`,
 		Args: cliutil.Args(0, 1),
 	}
 	yes := cmd.Flags().Bool("yes", false, cliutil.YesHelp)
-	review.AddFlags(cmd, review.Released{"force": {command.EffectLockOut}})
+	review.AddFlags(cmd)
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		if len(args) == 1 {
 			if args[0] != command.TLSRequired && args[0] != command.TLSOptional {

@@ -70,7 +70,7 @@ func TestJoinToken_WarnsOfVoterRole(t *testing.T) {
 func TestOutput_DoesNotReplaceABackupKey(t *testing.T) {
 	clitest.StartBootstrapped(t)
 	key := filepath.Join(t.TempDir(), "backup.key")
-	clitest.Succeed(t, "journal", "keygen", key)
+	clitest.Succeed(t, "backup", "journal", "keygen", key)
 	status := clitest.Execute(t.Context(), []string{"snapshot", "save", key}, nil, io.Discard, io.Discard, nil)
 	if text, _ := os.ReadFile(key); status == 0 || !strings.Contains(string(text), "AGE-SECRET-KEY-") {
 		t.Errorf("the key was not protected; the status is %d", status)
@@ -91,5 +91,5 @@ func TestTLSSecret_NeverReplacesItsFile(t *testing.T) {
 
 func TestOperatorTLS_RequiredFailsWithPlainVoter(t *testing.T) {
 	clitest.StartBootstrapped(t)
-	clitest.WantOnStderr(t, 1, "a voter runs without it", "operator", "tls", "required", "--force")
+	clitest.WantOnStderr(t, 1, "a voter runs without it", "operator", "tls", "required", "--allow=lock-out")
 }

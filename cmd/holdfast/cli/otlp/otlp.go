@@ -36,8 +36,7 @@ const (
 
 // Config selects the collector and the sampling ratio.
 type Config struct {
-	// Endpoint is the collector's URL. The path defaults to /v1/traces. Any other path is tried as
-	// given, and then with /v1/traces appended if the collector does not serve it.
+	// Endpoint is the collector's URL. /v1/traces is appended unless the path ends with it.
 	Endpoint string
 	// Headers are sent with each export. The format is that of OTEL_EXPORTER_OTLP_HEADERS:
 	// name=value,name=value.
@@ -59,16 +58,13 @@ func (c Config) exporter(log hclog.Logger) (*exporter, error) {
 	if err != nil || u.Host == "" || (u.Scheme != "http" && u.Scheme != "https") {
 		return nil, errors.New("the endpoint is not an http or https URL")
 	}
-	if u.Path == "" || u.Path == "/" {
-		u.Path = tracesPath
+	if !strings.HasSuffix(u.Path, tracesPath) {
+		u = u.JoinPath(tracesPath)
 	}
 	if !(c.Ratio >= 0 && c.Ratio <= 1) {
 		return nil, fmt.Errorf("the ratio %v is not between 0 and 1", c.Ratio)
 	}
 	e := &exporter{url: u.String(), header: http.Header{"Content-Type": {"application/json"}}, log: log}
-	if !strings.HasSuffix(u.Path, tracesPath) {
-		e.fallbackURL = u.JoinPath(tracesPath).String()
-	}
 	for pair := range strings.FieldsFuncSeq(c.Headers, func(r rune) bool { return r == ',' }) {
 		name, value, ok := strings.Cut(pair, "=")
 		if value, err = url.PathUnescape(value); !ok || err != nil {
@@ -102,12 +98,10 @@ var client = &http.Client{CheckRedirect: func(*http.Request, []*http.Request) er
 
 // exporter implements sdk.SpanExporter, whose calls never overlap.
 type exporter struct {
-	url string
-	// fallbackURL is url with /v1/traces appended. It is empty once either URL has worked.
-	fallbackURL string
-	header      http.Header
-	log         hclog.Logger
-	failing     bool
+	url     string
+	header  http.Header
+	log     hclog.Logger
+	failing bool
 }
 
 // ExportSpans logs when exports start and stop failing. It returns no error, because the SDK would
@@ -135,7 +129,7 @@ func (e *exporter) export(ctx context.Context, spans []sdk.ReadOnlySpan) error {
 		return err
 	}
 	for attempt := 1; ; attempt++ {
-		res, err := e.send(ctx, body)
+		res, err := e.post(ctx, body)
 		if err != nil {
 			return err
 		}
@@ -155,23 +149,8 @@ func (e *exporter) export(ctx context.Context, spans []sdk.ReadOnlySpan) error {
 	}
 }
 
-// send posts body to the endpoint, or to the fallback URL if the endpoint turns out to be a base
-// URL. It remembers which of them works.
-func (e *exporter) send(ctx context.Context, body []byte) (response, error) {
-	target := e.url
-	res, err := e.post(ctx, target, body)
-	if err == nil && e.fallbackURL != "" && (res.StatusCode == http.StatusNotFound || res.StatusCode == http.StatusMethodNotAllowed) {
-		target = e.fallbackURL
-		res, err = e.post(ctx, target, body)
-	}
-	if err == nil && res.ok() {
-		e.url, e.fallbackURL = target, ""
-	}
-	return res, err
-}
-
-func (e *exporter) post(ctx context.Context, target string, body []byte) (response, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, target, bytes.NewReader(body))
+func (e *exporter) post(ctx context.Context, body []byte) (response, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, e.url, bytes.NewReader(body))
 	if err != nil {
 		return response{}, err
 	}

@@ -97,9 +97,8 @@ func TestExporter_RetriesOnlyTemporaryErrors(t *testing.T) {
 func TestExporter_FindsTracesPath(t *testing.T) {
 	for _, c := range []struct{ endpoint, served, requests string }{
 		{"", "/v1/traces", "/v1/traces"},
-		{"/custom", "/custom", "/custom"},
-		{"/otlp", "/otlp/v1/traces", "/otlp /otlp/v1/traces"},
-		{"/otlp/", "/otlp/v1/traces", "/otlp/ /otlp/v1/traces"},
+		{"/otlp", "/otlp/v1/traces", "/otlp/v1/traces"},
+		{"/otlp/", "/otlp/v1/traces", "/otlp/v1/traces"},
 		{"/otlp/v1/traces", "/other", "/otlp/v1/traces"},
 	} {
 		var paths []string

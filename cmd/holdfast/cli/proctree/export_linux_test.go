@@ -6,3 +6,11 @@ import "slices"
 func IsRunning(pid int) bool {
 	return slices.ContainsFunc(processes(), func(p process) bool { return p.pid == pid })
 }
+
+// DescendantsOf returns the IDs of a process's children, their children, and so on.
+func DescendantsOf(pid int) (pids []int) {
+	for _, p := range processTrees(func(p process) bool { return p.parent == pid }, nil) {
+		pids = append(pids, p.pid)
+	}
+	return pids
+}

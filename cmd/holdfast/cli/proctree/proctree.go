@@ -4,12 +4,25 @@ package proctree
 
 import (
 	"os"
+	"os/exec"
 	"os/signal"
 	"slices"
 	"sync"
 	"syscall"
 	"time"
 )
+
+// pollPeriod is the pause between two checks of a condition that no event announces.
+const pollPeriod = 10 * time.Millisecond
+
+// helpers has the IDs of the watchdog and the witnesses, which are children of this process but no part of the command.
+var helpers sync.Map
+
+func stopHelper(cmd *exec.Cmd) {
+	_ = cmd.Process.Kill()
+	_ = cmd.Wait() // closes its pipes
+	helpers.Delete(cmd.Process.Pid)
+}
 
 // process describes a running process. started tells it apart from a later one with the same ID.
 type process struct {
@@ -44,7 +57,10 @@ func Descendants() (pids []int) {
 // descendantsExcept returns the descendants of this process, without the given ones and theirs.
 func descendantsExcept(spared []process) []process {
 	self := os.Getpid()
-	return processTrees(func(p process) bool { return p.parent == self && int64(p.pid) != watchdogPID.Load() }, spared)
+	return processTrees(func(p process) bool {
+		_, isHelper := helpers.Load(p.pid)
+		return p.parent == self && !isHelper
+	}, spared)
 }
 
 // processTrees returns the processes that isRoot selects and their descendants, without the spared ones and theirs.
@@ -65,25 +81,18 @@ func processTrees(isRoot func(process) bool, spared []process) (found []process)
 	return found
 }
 
-// Signal sends sig to all descendants.
-func Signal(sig syscall.Signal) {
+// Kill sends SIGKILL to all descendants. Any other signal goes through a Relay.
+func Kill() {
 	for _, pid := range Descendants() {
-		_ = syscall.Kill(pid, sig)
+		_ = syscall.Kill(pid, syscall.SIGKILL)
 	}
 }
 
-// Stop sends SIGTERM to all descendants, and SIGKILL to any that remain after timeout.
-// It returns when none is left.
-func Stop(timeout time.Duration) {
-	Signal(syscall.SIGTERM)
-	Await(timeout)
-}
-
-// Await is like Stop, for descendants that have already been asked to exit.
+// Await returns when no descendant is left, and kills any that remain after timeout.
 func Await(timeout time.Duration) {
-	for late := time.Now().Add(timeout); len(Descendants()) > 0; time.Sleep(10 * time.Millisecond) {
+	for late := time.Now().Add(timeout); len(Descendants()) > 0; time.Sleep(pollPeriod) {
 		if time.Now().After(late) {
-			Signal(syscall.SIGKILL)
+			Kill()
 		}
 	}
 	reap()

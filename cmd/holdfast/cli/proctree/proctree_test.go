@@ -28,6 +28,8 @@ func startAndEnd(pids string) error {
 	}
 	defer logger.Process.Kill()
 	proctree.Track()
+	relay := proctree.StartRelay()
+	defer relay.Close()
 	// Start a normal process, an orphan, and a process that ignores SIGTERM.
 	cmd := exec.Command("sh", "-c", `sleep 60 & echo $! >>"$0"; (sleep 60 & echo $! >>"$0"); (trap "" TERM; sleep 60 & echo $! >>"$0"; wait) & wait`, pids)
 	if err := cmd.Start(); err != nil {
@@ -41,9 +43,9 @@ func startAndEnd(pids string) error {
 			return fmt.Errorf("not all were started")
 		}
 	}
-	proctree.Signal(syscall.SIGTERM)
+	relay.Terminate()
 	_ = cmd.Wait()
-	proctree.Stop(200 * time.Millisecond)
+	proctree.Await(200 * time.Millisecond)
 	if err := syscall.Kill(logger.Process.Pid, 0); err != nil {
 		return fmt.Errorf("a child from before the command was stopped too: %w", err)
 	}
@@ -51,7 +53,7 @@ func startAndEnd(pids string) error {
 }
 
 // Every process that the locked command has started must exit before the lock is released.
-func TestStopDescendants_StopsOrphansAndStubbornProcesses(t *testing.T) {
+func TestAwait_StopsOrphansAndStubbornProcesses(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "pids")
 	self := exec.Command(os.Args[0])
 	self.Env = append(os.Environ(), endsStarted+"="+file)

@@ -3,7 +3,6 @@ package proctree
 import (
 	"slices"
 	"sync"
-	"syscall"
 	"time"
 	"unsafe"
 
@@ -49,7 +48,7 @@ func LimitSuspension(limit time.Duration) (end func() (killed bool)) {
 			last = postpone()
 			if time.Since(previous) >= limit && slices.ContainsFunc(descendantsExcept(Inherited()), func(p process) bool { return p.stopped }) {
 				killed = true
-				Signal(syscall.SIGKILL)
+				Kill()
 			}
 		}
 	})

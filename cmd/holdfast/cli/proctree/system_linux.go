@@ -1,11 +1,14 @@
 package proctree
 
 import (
-	"bytes"
+	"fmt"
 	"os"
+	"slices"
 	"strconv"
+	"strings"
 	"syscall"
 
+	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 )
 
@@ -21,8 +24,22 @@ func ownBinary() (string, error) { return "/proc/self/exe", nil }
 
 // hasInEnvironment reports whether a process was started with entry in its environment.
 func hasInEnvironment(pid int, entry string) bool {
-	env, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/environ")
-	return err == nil && bytes.Contains(append([]byte{0}, env...), []byte("\x00"+entry+"\x00"))
+	p, err := procfs.NewProc(pid)
+	if err != nil {
+		return false
+	}
+	env, _ := p.Environ()
+	return slices.Contains(env, entry)
+}
+
+// isBackgroundJob reports whether a process ignores both SIGINT and SIGQUIT, as those do that a script starts with &.
+func isBackgroundJob(pid int) bool {
+	const both = 1<<(syscall.SIGINT-1) | 1<<(syscall.SIGQUIT-1)
+	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	_, mask, _ := strings.Cut(string(status), "\nSigIgn:")
+	var ignored uint64
+	_, err := fmt.Sscanf(mask, "%x", &ignored)
+	return err == nil && ignored&both == both
 }
 
 // HideMemory keeps other processes of the same user from reading the environment and the memory of
@@ -39,31 +56,12 @@ func reap() {
 	}
 }
 
-// startTimeField is the position of the start time in /proc/PID/stat, counted from the state.
-const startTimeField = 19
-
 // processes lists all processes of the system except zombies.
 func processes() (all []process) {
-	entries, err := os.ReadDir("/proc")
-	if err != nil {
-		return nil
-	}
-	for _, e := range entries {
-		pid, err := strconv.Atoi(e.Name())
-		if err != nil {
-			continue
-		}
-		stat, err := os.ReadFile("/proc/" + e.Name() + "/stat")
-		if err != nil {
-			continue // the process has exited
-		}
-		// The format is "pid (name) state parent ...". The name may contain any character.
-		fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
-		if len(fields) <= startTimeField || fields[0][0] == 'Z' {
-			continue
-		}
-		if parent, err := strconv.Atoi(string(fields[1])); err == nil {
-			all = append(all, process{pid, parent, string(fields[startTimeField]), fields[0][0] == 'T'})
+	listed, _ := procfs.AllProcs()
+	for _, p := range listed {
+		if stat, err := p.Stat(); err == nil && stat.State != "Z" { // Stat fails if the process has exited.
+			all = append(all, process{p.PID, stat.PPID, strconv.FormatUint(stat.Starttime, 10), stat.State == "T"})
 		}
 	}
 	return all

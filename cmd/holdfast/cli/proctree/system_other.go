@@ -21,6 +21,8 @@ func ownBinary() (string, error) { return os.Executable() }
 
 func hasInEnvironment(int, string) bool { return false }
 
+func isBackgroundJob(int) bool { return false }
+
 // HideMemory does nothing on this platform.
 func HideMemory() {}
 

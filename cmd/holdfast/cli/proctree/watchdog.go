@@ -6,11 +6,8 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
-	"sync/atomic"
 	"syscall"
 	"time"
-
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 )
 
 const (
@@ -22,9 +19,6 @@ const (
 	// Between these limits, the watchdog spends a hundredth of its time on listing processes.
 	minWatchdogPause, maxWatchdogPause = 250 * time.Millisecond, 5 * time.Second
 )
-
-// watchdogPID identifies the running watchdog, which is a child of this process but no part of the command.
-var watchdogPID atomic.Int64
 
 // Watchdog is a process that kills the processes of a command if this process dies. They share their process
 // group with the caller, so that they can use the terminal, and must therefore be found one by one.
@@ -62,7 +56,7 @@ func (w *Watchdog) start() (err error) {
 	if err := w.cmd.Start(); err != nil {
 		return err
 	}
-	watchdogPID.Store(int64(w.cmd.Process.Pid))
+	helpers.Store(w.cmd.Process.Pid, true)
 	defer time.AfterFunc(watchdogStartTimeout, func() { _ = ready.Close() }).Stop()
 	if _, err = ready.Read(make([]byte, 1)); err != nil {
 		w.Stop()
@@ -80,16 +74,16 @@ func (w *Watchdog) Watch(pid int) {
 // Stop ends the watchdog, and leaves the command's processes alone.
 func (w *Watchdog) Stop() {
 	if w != nil {
-		_ = w.cmd.Process.Kill()
-		_ = w.cmd.Wait() // closes the input
-		watchdogPID.Store(0)
+		stopHelper(w.cmd)
 	}
 }
 
 // RunWatchdog is the main function of a watchdog. Its input ends when its parent dies. By then the parent's
 // children have been adopted, so it notes them beforehand, and recognizes the newest ones by the marker.
 func RunWatchdog() int {
-	signal.Ignore(cliutil.StopSignals(syscall.SIGQUIT)...) // systemd signals every process of a service
+	for _, sig := range witnessedSignals {
+		signal.Ignore(sig) // systemd signals every process of a service
+	}
 	parent, marker := os.Getppid(), os.Getenv("MARKER")
 	spared := processTrees(func(p process) bool { return p.parent == parent }, nil)
 	var known []process

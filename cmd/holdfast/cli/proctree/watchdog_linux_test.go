@@ -2,10 +2,12 @@ package proctree_test
 
 import (
 	"fmt"
+	"strings"
 	"syscall"
 	"testing"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/proctree"
 )
 
@@ -34,18 +36,18 @@ func TestWatchdog_KillsTheProcessesOfTheCommand(t *testing.T) {
 	}
 }
 
-func TestLock_StopsOrReportsTheProcessesThatOutliveTheCommand(t *testing.T) {
+func TestLock_StopsTheProcessesThatOutliveTheCommand(t *testing.T) {
 	clitest.StartBootstrapped(t)
 	for _, c := range []struct {
-		strict, end string
-		status      int
-		survives    bool
+		flag, end string
+		status    int
+		survives  bool
 	}{
-		{"0", "exit 0", 0, true}, {"0", "kill -9 $$", 137, false}, {"1", "exit 1", 1, false},
+		{"--try", "exit 0", 0, false}, {"--try", "exit 1", 1, false},
+		{"--leave-running", "exit 0", 0, true}, {"--leave-running", "kill -9 $$", 137, false},
 	} {
-		t.Setenv("HOLDFAST_STRICT", c.strict)
-		p := clitest.StartProcess(t, "lock", "k", "--", "sh", "-c", "sleep 600 & echo $!; "+c.end)
-		p.WantExit(c.status, "has left processes running")
+		p := clitest.StartProcess(t, "lock", c.flag, "k", "--", "sh", "-c", "sleep 600 & echo $!; "+c.end)
+		p.WantExit(c.status, map[bool]string{false: "has left processes running"}[c.survives])
 		var child int
 		if _, err := fmt.Sscan(p.Printed(), &child); err != nil {
 			t.Fatal(err)
@@ -57,5 +59,17 @@ func TestLock_StopsOrReportsTheProcessesThatOutliveTheCommand(t *testing.T) {
 		if survives != c.survives {
 			t.Errorf("%+v: survives is %v", c, survives)
 		}
+	}
+}
+
+func TestLock_KillsTheCommandWithinTheLockDelay(t *testing.T) {
+	clitest.StartBootstrapped(t)
+	p := clitest.StartProcess(t, "lock", "--lock-delay", "0s", "k", "--", "sh", "-c",
+		`trap "" TERM; echo $HOLDFAST_LOCK_SESSION; sleep 4; echo late`)
+	clitest.Eventually(t, "the command runs", func() bool { return strings.HasSuffix(p.Printed(), "\n") })
+	clitest.Succeed(t, "session", "destroy", "--force", strings.TrimSpace(p.Printed()))
+	p.WantExit(cliutil.ExitLockLost, "was lost")
+	if strings.Contains(p.Printed(), "late") {
+		t.Error("the command has outlasted the lock delay")
 	}
 }

@@ -105,20 +105,17 @@ A quota with exactly one site's prefix replaces that site's allowance.`,
 		if err != nil {
 			return fmt.Errorf("the quota is set, but its usage is unknown: %w", err)
 		}
-		if q = quotaIn(all, prefix); siterules.HasSitePlaceholder(prefix) && !q.PerSite && q.QuotaLimits != (command.QuotaLimits{}) {
-			return problem.New("upgrade all members, and set the quota again",
-				"this node runs an earlier version, which matches {site} literally, so the quota limits no site")
-		}
+		q = quotaIn(all, prefix)
 
 		if warning, _ := siterules.CheckPlaceholders(prefix); warning != "" {
-			fmt.Fprintln(cmd.ErrOrStderr(), "warning: "+warning)
+			cmd.PrintErrln("warning: " + warning)
 		}
 		all = slices.DeleteFunc(all, func(a command.Quota) bool { return !q.PerSite || a.From != prefix })
 		if prefix != "" && !strings.HasSuffix(prefix, "/") {
-			fmt.Fprintf(cmd.ErrOrStderr(), "warning: %q does not end with a slash, so the quota also covers keys such as %q\n", prefix, prefix+"2/key")
+			cmd.PrintErrf("warning: %q does not end with a slash, so the quota also covers keys such as %q\n", prefix, prefix+"2/key")
 		}
 		if q.Used() > 1 || slices.ContainsFunc(all, func(a command.Quota) bool { return a.Used() > 1 }) {
-			fmt.Fprintln(cmd.ErrOrStderr(), "warning: the keys already exceed the quota; they stay, but writes that add to them fail")
+			cmd.PrintErrln("warning: the keys already exceed the quota; they stay, but writes that add to them fail")
 		}
 		return conn.Table(cmd, q, quotaRows(q))
 	})
@@ -158,7 +155,7 @@ allowance of each site that has keys.`,
 		}
 		for _, q := range all {
 			if siterules.HasSitePlaceholder(q.Prefix) && !q.PerSite {
-				fmt.Fprintf(cmd.ErrOrStderr(),
+				cmd.PrintErrf(
 					"warning: an earlier version stored the quota %q, so {site} is matched literally; set it again to limit each site\n", q.Prefix)
 			}
 		}

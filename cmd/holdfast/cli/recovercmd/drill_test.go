@@ -58,7 +58,6 @@ func TestDrill_VerifiesTheBackupAndLeavesNoTrace(t *testing.T) {
 	d.must(os.WriteFile(last, data, 0o600))
 	d.recover(1, drill)
 	d.must(os.Remove(last))
-	t.Setenv("HOLDFAST_STRICT", "")
 	d.recover(1, drill)
 	d.recover(1, "--drill --from "+t.TempDir())
 	if left, _ := os.ReadDir(scratch); len(left) > 0 {
@@ -104,8 +103,8 @@ func TestReclaim_UndoesAnUnwantedRebuild(t *testing.T) {
 	d.stop["test"]()
 	d.recover(1, "--reclaim") // it asks first
 	d.recover(0, "--reclaim --yes")
+	d.await("kv put b 1 --journaled backup") // the writer reports the lost timeline before it begins the next one
 	d.await("recover --dismiss --end-lock-pause --yes")
-	d.await("kv put b 1 --journaled backup")
 	if got := clitest.Succeed(t, "kv", "get", "a", "--consistent").Out; strings.TrimSpace(got) != "acknowledged" {
 		t.Errorf("a is %q", got)
 	}

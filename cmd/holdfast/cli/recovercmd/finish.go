@@ -43,7 +43,7 @@ func (r *run) finish() error {
 	}
 
 	p, err := lost.Gather(ctx, c, lost.Options{
-		Locations: r.from, IdentityFile: r.files.IdentityFile, Force: r.force, Strict: cliutil.Strict(), Notes: r.cmd.ErrOrStderr(),
+		Locations: r.from, IdentityFile: r.files.IdentityFile, Force: r.force, Notes: r.cmd.ErrOrStderr(),
 	})
 	switch {
 	case r.dryRun && err != nil:

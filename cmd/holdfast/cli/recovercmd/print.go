@@ -12,7 +12,6 @@ import (
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/display"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/review"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/recovery"
 )
@@ -89,16 +88,7 @@ func (r *run) showLosses(c recovery.Choice) {
 	if slices.ContainsFunc(r.result.Members, func(m command.Standing) bool { return m.Voter && m.Reachable }) {
 		r.say("A minority of the voters still runs. If you can start a majority with its data instead, no write is lost.")
 	}
-	if r.result.StillWritten != "" {
-		r.say("The old home site is alive: it still writes %s from %s. Stop its voters first, or both sites take writes.", r.result.StillWritten, r.writer)
-	}
 	r.say("Old voters that are only cut off accept writes until they meet the new home site.")
 }
 
-func notePause(cmd *cobra.Command, indefinite bool) {
-	note := "locks are paused for at least 30 seconds; after the pause, " + review.UnknownHolders
-	if indefinite {
-		note = review.LocksStayPaused
-	}
-	fmt.Fprintln(cmd.ErrOrStderr(), "note:", note)
-}
+func notePause(cmd *cobra.Command) { fmt.Fprintln(cmd.ErrOrStderr(), "note:", command.LocksStayPaused) }

@@ -12,7 +12,6 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/review"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
@@ -95,34 +94,16 @@ func statusOf(members []command.Standing, name string) command.Standing {
 
 // carryOut starts the promotion with the given confirmation text, and waits for it unless wait is 0.
 func carryOut(cmd *cobra.Command, c *client.Client, site, confirm string, force bool, wait time.Duration) (command.PromotionPlan, error) {
-	plan, paused, err := confirmPromotion(cmd, c, site, confirm, force)
+	confirm = strings.TrimSuffix(confirm, command.ConfirmPauseLocks) + command.ConfirmPauseLocks
+	plan, _, err := c.PromoteSite(cmd.Context(), site, confirm, force)
 	if err != nil {
 		return plan, err
 	}
-	notePause(cmd, paused || plan.LockPause == command.PauseIndefinite)
+	notePause(cmd)
 	if wait > 0 {
 		err = awaitHome(cmd.Context(), c, plan.Site, wait)
 	}
 	return plan, err
-}
-
-// confirmPromotion starts a promotion, and reports whether locks stay paused after it. They always do in strict mode.
-func confirmPromotion(cmd *cobra.Command, c *client.Client, site, confirm string, force bool) (plan command.PromotionPlan, paused bool, err error) {
-	text, paused := strings.CutSuffix(confirm, command.ConfirmPauseLocks)
-	if paused = paused || cliutil.Strict(); paused {
-		confirm = text + command.ConfirmPauseLocks
-	}
-	plan, _, err = c.PromoteSite(cmd.Context(), site, confirm, force)
-	tooOld := errors.Is(err, command.ErrCommandLevel)
-	if paused && errors.Is(err, command.ErrPlanChanged) { // an older node takes the suffix for another plan
-		current, _, unknown := c.PromoteSite(cmd.Context(), site, "", force)
-		tooOld = unknown == nil && current.Confirm == text
-	}
-	if paused && tooOld {
-		err = problem.New(review.RecoverWithoutPause+" and --confirm "+text,
-			"the site was not promoted, because its nodes need protocol version 8 to pause locks")
-	}
-	return plan, paused, err
 }
 
 // awaitHome waits until site is the home site and has a leader.

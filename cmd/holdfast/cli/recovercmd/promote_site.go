@@ -131,12 +131,11 @@ all current values, but cannot read, watch or undo to earlier revisions.
 	text += fmt.Sprintf(`If the old home site is still running, it accepts writes until it first contacts
 the new one. holdfast rejoin saves those writes to a file.
 
-A lock can get a second holder if the first has no TTL, has a longer TTL than
-this data records, or can still reach the old home site. To keep locks paused
-until you end the pause, append %s to the text. Strict mode does so.
+The old home site may have granted locks that this data lacks, so no locks are
+granted until you run holdfast operator lock-pause end.
 
 To proceed, confirm with the text %s
-`, command.ConfirmPauseLocks, p.Confirm)
+`, p.Confirm)
 	_, err := io.WriteString(w, text)
 	return err
 }

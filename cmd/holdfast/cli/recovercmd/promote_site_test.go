@@ -8,8 +8,6 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/review"
 	"github.com/holdfast-db/holdfast/command"
 )
 
@@ -35,23 +33,18 @@ func TestPrintPlan_WarnsThatRestrictionsMayBeLost(t *testing.T) {
 	}
 }
 
-func TestPromoteSite_PausesLocksInStrictMode(t *testing.T) {
+func TestPromoteSite_AsksAnOlderNodeToKeepLocksPaused(t *testing.T) {
 	for _, c := range []struct {
-		strict, given, accepted, want string
-		status                        int
+		given, want string
+		status      int
 	}{
-		{"0", "plan", "plan", "second holder", 0},
-		{"0", "plan-pause-locks", "plan-pause-locks", review.LocksStayPaused, 0},
-		{"1", "plan", "plan-pause-locks", review.LocksStayPaused, 0},
-		{"1", "plan-pause-locks", "plan-pause-locks", review.LocksStayPaused, 0},
-		// An older node does not know the suffix.
-		{"1", "plan", "plan", "HOLDFAST_STRICT=0", 1},
-		{"0", "plan-pause-locks", "plan", "--confirm plan", 1},
-		{"1", "outdated", "plan-pause-locks", "another plan", 1},
+		{"plan", command.LocksStayPaused, 0},
+		{"plan-pause-locks", command.LocksStayPaused, 0},
+		{"outdated", "another plan", 1},
 	} {
 		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Content-Type", "application/json")
-			if text := r.URL.Query().Get("confirm"); text == "" || text == c.accepted {
+			if text := r.URL.Query().Get("confirm"); text == "" || text == "plan-pause-locks" {
 				fmt.Fprint(w, `{"Site":"east","Confirm":"plan"}`)
 				return
 			}
@@ -59,9 +52,8 @@ func TestPromoteSite_PausesLocksInStrictMode(t *testing.T) {
 			w.WriteHeader(http.StatusConflict)
 			fmt.Fprint(w, `{"error":"plan_changed","message":"another plan"}`)
 		}))
-		t.Setenv(cliutil.StrictVariable, c.strict)
 		r := clitest.Run(t, "", "operator", "promote-site", "east", "--wait", "0", "--confirm", c.given, "--http-addr", node.URL)
-		if r.Status != c.status || !strings.Contains(r.Err, c.want) || (c.given == "outdated" && strings.Contains(r.Err, "protocol")) {
+		if r.Status != c.status || !strings.Contains(r.Err, c.want) {
 			t.Errorf("%+v: %+v", c, r)
 		}
 		node.Close()

@@ -27,11 +27,11 @@ func (r *run) rebuild() error {
 	if err != nil {
 		return problem.New("name one with --from, or omit --config to promote a learner", "%w", err)
 	}
-	retired, err := r.readRetired(choice.Source)
+	unsafeCAs, err := r.readUnsafeCAs(choice.Source)
 	if err != nil {
 		return err
 	}
-	checked, err := r.checkSecret(retired)
+	checked, err := r.checkSecret(unsafeCAs)
 	if err != nil {
 		return err
 	}
@@ -78,7 +78,6 @@ func (r *run) rebuild() error {
 		Site:       cfg.Site,
 		Datacenter: cfg.Datacenter,
 		Succeed:    true,
-		PauseLocks: cfg.Strict,
 		AfterEpoch: r.result.LatestEpoch,
 	}
 
@@ -98,7 +97,7 @@ func (r *run) rebuild() error {
 	if restored.Ephemeral > 0 {
 		r.say("note: %s", display.Ephemeral(restored.Ephemeral))
 	}
-	notePause(r.cmd, command.IsIndefinite(restored.LockPause))
+	notePause(r.cmd)
 	r.showStart()
 	return nil
 }

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/client"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/review"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -66,7 +65,7 @@ func (r *run) reclaimCluster() error {
 	}
 
 	r.result.Done = true
-	notePause(r.cmd, cliutil.Strict())
+	notePause(r.cmd)
 	r.say("The cluster takes writes again. Next, run holdfast recover to review the unwanted writes, and give them up with --dismiss.")
 	return nil
 }

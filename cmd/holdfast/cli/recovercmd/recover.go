@@ -106,7 +106,7 @@ wanted has fenced the voters or taken their backup, --reclaim undoes that.`,
 	fs.BoolVar(&r.force, "force", false, "recover lost writes even if their keys have changed since")
 	fs.BoolVar(&r.dismiss, "dismiss", false, "give up the lost writes that remain")
 	fs.BoolVar(&r.endPause, "end-lock-pause", false, "end the pause of locks after a recovery, because all earlier holders have stopped")
-	review.AddFlags(r.cmd, review.Released{"": {command.EffectOverwrite, command.EffectExpose, command.EffectWeakenBackup}})
+	review.AddFlags(r.cmd)
 	return r.cmd
 }
 
@@ -210,6 +210,10 @@ func (r *run) confirm(c recovery.Choice, effects command.Plan, action string) er
 		effects.Add(command.Effect{Kind: command.EffectOverwrite, Required: true, Summary: fmt.Sprintf(
 			"surviving voters (%s) have later data than %s, and will be fenced; holdfast rejoin then saves their writes to a file for holdfast recover --from",
 			strings.Join(c.LaterVoters, ", "), c.Source)})
+	}
+	if c.Seed != nil && r.result.StillWritten != "" { // a rebuild refuses in any case
+		effects.Add(command.Effect{Kind: command.EffectOverwrite, Summary: fmt.Sprintf(
+			"the old home site is alive, and still writes %s from %s; stop its voters first, or both sites take writes", r.result.StillWritten, r.writer)})
 	}
 	if _, err := review.Confirm(r.cmd, effects, action); err != nil || r.dryRun || cliutil.AllSet(r.cmd, "yes") {
 		return err

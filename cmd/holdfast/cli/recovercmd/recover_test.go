@@ -19,7 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/agentcmd"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/review"
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/security/pki"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/store/datadir"
@@ -94,7 +94,13 @@ func (d *deployment) start(names ...string) {
 
 func (d *deployment) await(line string) {
 	d.Helper()
-	clitest.Eventually(d.T, line, func() bool { return clitest.Run(d.T, "", strings.Fields(line)...).Status == 0 })
+	var last clitest.Result
+	defer func() {
+		if last.Status != 0 {
+			d.Logf("%+v", last)
+		}
+	}()
+	clitest.Eventually(d.T, line, func() bool { last = clitest.Run(d.T, "", strings.Fields(line)...); return last.Status == 0 })
 }
 
 // recover runs holdfast recover, and checks its exit status.
@@ -208,7 +214,7 @@ func TestRecover_RebuildsWithOnlyAVotersFiles(t *testing.T) {
 }
 
 func (d *deployment) unloadEnv() {
-	for _, name := range []string{"HTTP_ADDR", "TOKEN", "CA_FILE", "STRICT"} {
+	for _, name := range []string{"HTTP_ADDR", "TOKEN", "CA_FILE"} {
 		d.Setenv("HOLDFAST_"+name, "")
 	}
 }
@@ -264,8 +270,8 @@ func TestRecover_RebuildsFromASnapshotFile(t *testing.T) {
 	if _, err := os.Stat(d.path("n1/data")); err == nil {
 		t.Fatal("a dry run has written the directory")
 	}
-	if got := clitest.Succeed(t, strings.Fields("recover --yes "+rebuild)...); !strings.Contains(got.Err, review.LocksStayPaused) {
-		t.Errorf("the configuration is strict, but: %s", got.Err)
+	if got := clitest.Succeed(t, strings.Fields("recover --yes "+rebuild)...); !strings.Contains(got.Err, command.LocksStayPaused) {
+		t.Errorf("the pause of locks is not named: %s", got.Err)
 	}
 	d.start("n1")
 	d.loadEnv()

@@ -42,11 +42,11 @@ func (r *run) rehearse() error {
 			r.say("This host does not have the directory %s. If only the members mount it, rehearse the rebuild on one of them, with --config.", a.Location)
 		}
 	}
-	var retired backup.RetiredCAs
+	var unsafeCAs backup.UnsafeCAs
 	if err == nil {
-		retired, _ = r.readRetired(choice.Source) // a rehearsal does not need the key of an encrypted backup
+		unsafeCAs, _ = r.readUnsafeCAs(choice.Source) // a rehearsal does not need the key of an encrypted backup
 	}
-	_, wrongSecret := r.checkSecret(retired)
+	_, wrongSecret := r.checkSecret(unsafeCAs)
 	if err != nil && wrongSecret != nil {
 		r.missing(wrongSecret.Error())
 	}

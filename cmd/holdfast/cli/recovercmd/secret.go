@@ -57,9 +57,9 @@ func (r *run) readSecret() (s secret) {
 }
 
 // checkSecret compares the secret with the CAs of the nodes that have responded, or else with --ca-file. checked is false if there are neither,
-// or if all those CAs are retired.
-func (r *run) checkSecret(retired backup.RetiredCAs) (checked bool, err error) {
-	if err := r.secret.checkNotRetired(retired); err != nil {
+// or if all those CAs are unsafe.
+func (r *run) checkSecret(unsafeCAs backup.UnsafeCAs) (checked bool, err error) {
+	if err := r.secret.checkSafe(unsafeCAs); err != nil {
 		return true, err
 	}
 	var trusted []string
@@ -76,27 +76,27 @@ func (r *run) checkSecret(retired backup.RetiredCAs) (checked bool, err error) {
 			}
 		}
 	}
-	trusted = slices.DeleteFunc(trusted, retired.Has)
+	trusted = slices.DeleteFunc(trusted, unsafeCAs.Has)
 	if len(trusted) > 0 && !slices.ContainsFunc(trusted, r.secret.authorities.Has) {
 		return true, r.secret.wrong()
 	}
 	return len(trusted) > 0, nil
 }
 
-// readRetired returns the CAs that the backup at location records as stolen or removed.
-func (r *run) readRetired(location string) (backup.RetiredCAs, error) {
+// readUnsafeCAs returns the CAs that the backup at location records as stolen or removed.
+func (r *run) readUnsafeCAs(location string) (backup.UnsafeCAs, error) {
 	if len(r.secret.authorities) == 0 || (r.config != nil && r.config.TLS.Mode != agent.TLSAuto) {
 		return nil, nil
 	}
 	files := r.files
 	files.Location = location
-	return restorecmd.ReadRetiredCAs(r.cmd, files)
+	return restorecmd.ReadUnsafeCAs(r.cmd, files)
 }
 
-// checkNotRetired returns an error if any line of the secret is retired.
-func (s secret) checkNotRetired(retired backup.RetiredCAs) error {
-	isRetired := func(a *pki.Authority) bool { return retired.Has(pki.Fingerprint(a.Cert)) }
-	i := slices.IndexFunc(s.authorities, isRetired)
+// checkSafe returns an error if any line of the secret is unsafe.
+func (s secret) checkSafe(unsafeCAs backup.UnsafeCAs) error {
+	isUnsafe := func(a *pki.Authority) bool { return unsafeCAs.Has(pki.Fingerprint(a.Cert)) }
+	i := slices.IndexFunc(s.authorities, isUnsafe)
 	if i < 0 {
 		return nil
 	}
@@ -105,7 +105,7 @@ func (s secret) checkNotRetired(retired backup.RetiredCAs) error {
 	if i > 0 {
 		remedy = "remove that line from " + s.source
 	}
-	reason := retired.Reason(pki.Fingerprint(s.authorities[i].Cert))
+	reason := unsafeCAs.Reason(pki.Fingerprint(s.authorities[i].Cert))
 	return problem.New(remedy, "the backup records that secret %d of %d in %s %s", i+1, len(s.authorities), s.source, reason)
 }
 

@@ -6,7 +6,6 @@ import (
 	"crypto/tls"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"os"
@@ -152,10 +151,7 @@ func (r *run) askClientPort(ctx context.Context, address string) (report recover
 		return report
 	}
 	report.Survivors, _, report.Err = c.Survivors(ctx)
-	if e, responded := errors.AsType[*client.Error](report.Err); responded {
-		if e.Status == 404 {
-			report.Err = errors.New("it runs an older release, which needs holdfast operator promote-site")
-		}
+	if _, responded := errors.AsType[*client.Error](report.Err); responded {
 		leader, _, _ := c.Leader(ctx)
 		report.Running = leader != ""
 	}
@@ -279,7 +275,7 @@ func (r *run) findWriter(epoch uint64) {
 	asked.Wait()
 	for i, a := range archives {
 		if errs[i] != nil {
-			cliutil.Warner(r.cmd)(fmt.Sprintf("cannot ask whether a cluster still writes %s, so check that yourself: %v", a.Location, errs[i]))
+			cliutil.Warnf(r.cmd, "cannot ask whether a cluster still writes %s, so check that yourself: %v", a.Location, errs[i])
 		} else if writers[i] != "" {
 			r.result.StillWritten, r.writer = a.Location, writers[i]
 		}

@@ -16,10 +16,8 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/display"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/nodeflags"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/review"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/backup/journal"
-	"github.com/holdfast-db/holdfast/internal/recovery"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store"
@@ -37,7 +35,7 @@ func (f *undoFlags) addTarget(cmd *cobra.Command) {
 }
 
 // flagsOfDirRestore lists the flags that apply to a restore with --data-dir.
-var flagsOfDirRestore = []string{"from", "at", "rev", "timeline", "identity-file", "json", "data-dir", "node", "site", "datacenter", "allow", "allow-wider"}
+var flagsOfDirRestore = []string{"from", "at", "rev", "timeline", "identity-file", "json", "data-dir", "node", "site", "datacenter", "allow"}
 
 // checkApplicable rejects the flags that do not apply to the chosen kind of restore. It must run
 // before prepareFlags, which makes environment variables look like flags.
@@ -85,9 +83,7 @@ func (f *undoFlags) restoreDir(cmd *cobra.Command) error {
 	case err != nil:
 		return err
 	case f.conn.JSON:
-		if !command.IsIndefinite(restored.LockPause) {
-			fmt.Fprintln(cmd.ErrOrStderr(), "note:", review.UnknownHolders)
-		}
+		cmd.PrintErrln("note:", command.LocksStayPaused)
 		return cliutil.WriteJSON(cmd.OutOrStdout(), struct {
 			restore.RestoredDir
 			DataDir, Node string
@@ -122,12 +118,11 @@ func InspectFile(cmd *cobra.Command, from backupcmd.JournalFlags) (info snapfile
 
 // createDir calls writeDir, and explains its result.
 func (f *undoFlags) createDir(cmd *cobra.Command, begin func(command.Plan) error) (restore.RestoredDir, error) {
-	f.target.PauseLocks = f.target.PauseLocks || cliutil.Strict()
 	restored, err := f.writeDir(cmd, begin)
 	for _, m := range restored.Mirrored {
 		if err == nil && m.Copy.Ephemeral {
-			cliutil.Warner(cmd)(fmt.Sprintf("some keys under %q may end with a session or lease at the source of their mirror, but their copies are permanent",
-				m.Prefix))
+			cliutil.Warnf(cmd, "some keys under %q may end with a session or lease at the source of their mirror, but their copies are permanent",
+				m.Prefix)
 		}
 	}
 	switch {
@@ -195,9 +190,6 @@ func (f *undoFlags) writeDir(cmd *cobra.Command, begin func(command.Plan) error)
 		}
 		restored, err = store.RestoreDir(cmd.Context(), to, restore.Source{Replay: func(fn func(*command.Change) error) (snapfile.Info, error) {
 			info, err := snapfile.Replay(plain, func(c *command.Change) error { journals.observe(c); return fn(c) })
-			if len(journals.required) > 0 { // those journals may know of later locks
-				recovery.PauseFor(recovery.Evidence{Incomplete: true}).AddTo(&info.Locks.Pause)
-			}
 			if err == nil && !info.Covers("") {
 				err = problem.New("use a complete snapshot file, or restore this one into a running cluster with --prefix",
 					"%s holds only the keys that begin with %q", f.files.Location, info.Prefix)
@@ -252,13 +244,7 @@ add the old cluster's address, TLS and ACL flags to the commands below.
 	note(r.HasTokens && f.files.IsSnapshotFile(), unknownRevocations)
 	note(r.RequiresTLS, "the new cluster requires TLS between nodes, as the old one did; use --tls files instead if the nodes have their own certificates")
 	note(r.Ephemeral > 0, display.Ephemeral(r.Ephemeral))
-	if command.IsIndefinite(r.LockPause) {
-		note(true, review.LocksStayPaused)
-	} else {
-		note(true, fmt.Sprintf("the new cluster grants no locks for its first %v, so that the old cluster's holders can stop", r.LockPause))
-		note(r.LocksWithheld, "locks that were held without a TTL stay unavailable; stop their holders, and then run holdfast operator lock-pause end")
-		note(true, review.UnknownHolders)
-	}
+	note(true, command.LocksStayPaused)
 	note(true, fmt.Sprintf("if a fencing token above %d was ever issued, as after a site promotion that the source lacks, run holdfast operator advance-revision --after-rev TOKEN before clients connect",
 		r.Index))
 	note(true, "the new cluster does not know the old one's idempotency keys, so stop any client that still retries a write from before the rebuild")

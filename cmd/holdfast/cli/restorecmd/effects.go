@@ -3,7 +3,6 @@ package restorecmd
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"strings"
@@ -26,21 +25,6 @@ const (
 	quickPlanBytes = 16 << 20
 	quickPlanTime  = 10 * time.Second
 )
-
-// addAllow adds --allow and its released aliases to a command that restores or undoes.
-func addAllow(cmd *cobra.Command) {
-	review.AddFlags(cmd, review.Released{
-		"":                 {command.EffectBreakLock},
-		"all":              {command.EffectMassDelete},
-		"allow-empty":      {command.EffectMassDelete},
-		"allow-foreign":    {command.EffectMismatch},
-		"allow-narrower":   {command.EffectWeakenBackup},
-		"allow-permanent":  {command.EffectLifetime},
-		"allow-token-loss": {command.EffectWeakenBackup},
-		"allow-wider":      {command.EffectExpose, command.EffectWeakenBackup},
-		"partial":          {command.EffectOverwrite},
-	})
-}
 
 // addEffect records an effect that follows from --from, which no node can read.
 func (f *undoFlags) addEffect(kind command.EffectKind, summary string) {
@@ -102,7 +86,7 @@ func (f *undoFlags) confirm(cmd *cobra.Command, plan command.Plan, action string
 	plan.Merge(f.effects)
 	for _, e := range plan.Effects {
 		if (e.Kind == command.EffectExpose || e.Kind == command.EffectWeakenBackup) && review.Allowed(cmd).Has(e.Kind) {
-			fmt.Fprintln(cmd.ErrOrStderr(), "note:", cliutil.Printable(e.String()))
+			cmd.PrintErrln("note:", cliutil.Printable(e.String()))
 		}
 	}
 	return review.Confirm(cmd, plan, action)

@@ -9,7 +9,6 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
@@ -39,8 +38,8 @@ func TestRestore_DoesNotMakeEphemeralKeysPermanent(t *testing.T) {
 	clitest.Succeed(t, "restore", "--from", file, "--prefix", "m/", "-o", part)
 	backup, rewritten := t.TempDir(), t.TempDir()
 	clitest.Succeed(t, "backup", "set", "--to", backup)
-	clitest.Succeed(t, "backup", "off")
-	if r := clitest.Run(t, clitest.Succeed(t, "journal", "print", backup, "--json").Out, "journal", "write", rewritten); r.Status != 0 {
+	clitest.Succeed(t, "backup", "off", "--allow", "weaken-backup")
+	if r := clitest.Run(t, clitest.Succeed(t, "backup", "journal", "print", backup, "--json").Out, "backup", "journal", "write", rewritten); r.Status != 0 {
 		t.Fatalf("%+v", r)
 	}
 	sessions, _, err := c.Sessions(t.Context())
@@ -59,11 +58,11 @@ func TestRestore_DoesNotMakeEphemeralKeysPermanent(t *testing.T) {
 	} {
 		t.Log(args)
 		clitest.Succeed(t, "kv", "delete", "m/release")
-		clitest.WantOnStderr(t, 0, "left out 1 key", append(args, "--yes")...)
+		clitest.WantOnStderr(t, 0, "left out 1 key", append(args, "--yes", "--allow", "mismatch,break-lock")...)
 		clitest.Succeed(t, "kv", "list", "m/").WantOutput(t, "m/release\n")
 	}
 	r := clitest.Succeed(t, "restore", "--from", file, "--data-dir", filepath.Join(t.TempDir(), "new"), "--node", "n1", "--site", "home")
-	for _, want := range []string{"restored 2 keys", "left out 1 key", "no locks for its first 30s"} {
+	for _, want := range []string{"restored 2 keys", "left out 1 key", command.LocksStayPaused} {
 		if !strings.Contains(r.Out, want) {
 			t.Errorf("%q is missing from %+v", want, r)
 		}
@@ -77,7 +76,7 @@ func TestJournalRecover_ShowsTTLsAndSkipsEphemeralKeys(t *testing.T) {
 	if err := os.WriteFile(file, []byte(lines), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if r := clitest.Succeed(t, "journal", "recover", file, "--yes"); !strings.Contains(r.Out, "TTL 1h") || !strings.Contains(r.Out, "member  ends with its session") {
+	if r := clitest.Succeed(t, "backup", "journal", "recover", file, "--yes"); !strings.Contains(r.Out, "TTL 1h") || !strings.Contains(r.Out, "member  ends with its session") {
 		t.Errorf("%+v", r)
 	}
 	clitest.Succeed(t, "kv", "list").WantOutput(t, "a\nbeat\n")
@@ -89,19 +88,19 @@ func TestJournalRecover_NeedsAllowPermanentForAKeyThatMayBeEphemeral(t *testing.
 	if err := os.WriteFile(file, []byte(`{"revision":91,"op":"put","key":"member","maybe_ephemeral":true}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if r := clitest.Run(t, "", "journal", "recover", file, "--yes"); r.Status != 1 || !strings.Contains(r.Out, "end with its session") {
+	if r := clitest.Run(t, "", "backup", "journal", "recover", file, "--yes"); r.Status != 1 || !strings.Contains(r.Out, "end with its session") {
 		t.Errorf("%+v", r)
 	}
-	clitest.WantOnStderr(t, 1, "--allow lifetime", "journal", "recover", file, "--yes", "--force")
+	clitest.WantOnStderr(t, 1, "--allow lifetime", "backup", "journal", "recover", file, "--yes", "--force")
 	clitest.Succeed(t, "kv", "list").WantOutput(t, "a\n")
-	clitest.Succeed(t, "journal", "recover", file, "--yes", "--allow-permanent")
+	clitest.Succeed(t, "backup", "journal", "recover", file, "--yes", "--allow=lifetime")
 	clitest.Succeed(t, "kv", "list").WantOutput(t, "a\nmember\n")
 }
 
 func TestJournalPrint_ShowsTTLs(t *testing.T) {
 	dir := t.TempDir()
-	clitest.Run(t, `{"Op":"put","KV":{"Key":"a","TTL":"1h"}}`, "journal", "write", dir)
-	if r := clitest.Succeed(t, "journal", "print", dir); !strings.Contains(r.Out, "TTL 1h") {
+	clitest.Run(t, `{"Op":"put","KV":{"Key":"a","TTL":"1h"}}`, "backup", "journal", "write", dir)
+	if r := clitest.Succeed(t, "backup", "journal", "print", dir); !strings.Contains(r.Out, "TTL 1h") {
 		t.Errorf("%+v", r)
 	}
 }
@@ -109,13 +108,10 @@ func TestJournalPrint_ShowsTTLs(t *testing.T) {
 func TestKVImport_ObjectsToAKeyThatMayBeEphemeral(t *testing.T) {
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "a")
 	const record = `{"key":"member","value":"","maybe_ephemeral":true}`
-	for strict, status := range []int{0, 1} {
-		t.Setenv(cliutil.StrictVariable, fmt.Sprint(strict))
-		if r := clitest.Run(t, record, "kv", "import"); r.Status != status || !strings.Contains(r.Err, "may end with its session") {
-			t.Errorf("%+v", r)
-		}
+	if r := clitest.Run(t, record, "kv", "import"); r.Status != 1 || !strings.Contains(r.Err, "may end with its session") {
+		t.Errorf("%+v", r)
 	}
-	if r := clitest.Run(t, record, "kv", "import", "--force"); r.Status != 0 {
+	if r := clitest.Run(t, record, "kv", "import", "--allow=lifetime"); r.Status != 0 {
 		t.Errorf("%+v", r)
 	}
 }
@@ -132,23 +128,23 @@ func TestMirror_DoesNotSilentlyMakeEphemeralKeysPermanent(t *testing.T) {
 		t.Helper()
 		clitest.Succeed(t, "kv", "list", prefix).WantOutput(t, prefix+"plain\n"+prefix+"release\n")
 	}
-	clitest.Succeed(t, "mirror", "m/", "--id", "switched", "--to", "here/switched/")
-	clitest.Succeed(t, "jobs", "switch", "switched")
+	clitest.Succeed(t, "copy", "mirror", "m/", "--id", "switched", "--to", "here/switched/")
+	clitest.Succeed(t, "copy", "jobs", "switch", "switched", "--allow", "break-lock,lifetime")
 	want("switched/")
 
 	clitest.Succeed(t, "backup", "set", "--to", filepath.Join(filepath.Dir(l.Config.DataDir), "backup"))
 	clitest.Succeed(t, "backup", "require", "m/")
-	clitest.Succeed(t, "mirror", "m/", "--id", "ended", "--to", "here/ended/")
-	if r := clitest.Succeed(t, "jobs", "end", "ended"); !strings.Contains(r.Err, "backup require") || !strings.Contains(r.Err, "permanent") {
+	clitest.Succeed(t, "copy", "mirror", "m/", "--id", "ended", "--to", "here/ended/")
+	if r := clitest.Run(t, "", "copy", "jobs", "end", "ended"); r.Status != 1 || !strings.Contains(r.Err, "backup require") || !strings.Contains(r.Err, "permanent") {
 		t.Errorf("%+v", r)
 	}
 
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "a")
 	consul := "consul://" + l.Config.HTTP + "/m/"
-	clitest.Succeed(t, "import", "--once", "--from", consul, "--prefix", "once/")
+	clitest.Succeed(t, "migrate", "from", "--once", consul, "--prefix", "once/")
 	want("once/")
-	clitest.Succeed(t, "import", "--id", "imported", "--from", consul, "--prefix", "imported/")
-	clitest.Succeed(t, "jobs", "switch", "imported")
+	clitest.Succeed(t, "migrate", "from", "--id", "imported", consul, "--prefix", "imported/")
+	clitest.Succeed(t, "copy", "jobs", "switch", "imported", "--allow", "break-lock,lifetime")
 	want("imported/")
 }
 

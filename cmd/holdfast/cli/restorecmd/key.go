@@ -62,13 +62,8 @@ func (f *undoFlags) restoreKey(cmd *cobra.Command, c *client.Client, key string)
 		return err
 	}
 
-	if !f.dryRun {
-		if err := pauseForeignLocks(cmd, c, f.source, key, plan); err != nil {
-			return err
-		}
-	}
-	if plan.Lost || plan.PausesLocks {
-		if err := pauseLostLocks(cmd, c, f.source, key, f.dryRun); err != nil {
+	if plan.PausesLocks {
+		if err := f.pauseSourceLocks(cmd, c, key); err != nil {
 			return err
 		}
 	}

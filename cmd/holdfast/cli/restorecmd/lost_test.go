@@ -5,7 +5,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
@@ -18,7 +17,7 @@ func TestRestore_ProtectsTheLocksAndLifetimesOfALostTimeline(t *testing.T) {
 	l, dir, file := clitest.NewNode(t), t.TempDir(), filepath.Join(t.TempDir(), "file")
 	clitest.StartNodeWithKeys(t, l, "k", "l/a", "l/member")
 	s := clitest.NewKeyStager(t, l.Config.HTTP)
-	rollBack := clitest.SaveDisk(s, l)
+	revertDisk := clitest.SaveDisk(s, l)
 	stop := clitest.FollowWithJournal(t, "vault", dir)
 	s.Move("l/member", clitest.AbsentKey, clitest.KeyState{Kind: "delete", Value: "new"})
 	l.Request("PUT", "/v1/kv/l/timed?acquire="+strings.TrimSpace(clitest.Succeed(t, "session", "create", "--ttl", "1h").Out), "")
@@ -27,14 +26,15 @@ func TestRestore_ProtectsTheLocksAndLifetimesOfALostTimeline(t *testing.T) {
 	for _, reused := range []int{0, 20} { // the revisions that are assigned again before the jump
 		for _, from := range []string{dir, file} {
 			for _, scope := range []string{"--all", "--prefix=l/"} {
-				rollBack()
+				revertDisk()
 				for i := range reused {
 					l.Request("PUT", "/v1/kv/k", fmt.Sprint(i))
 				}
 				clitest.Succeed(t, "operator", "advance-revision", "--yes")
+				clitest.Succeed(t, "operator", "lock-pause", "end", "--yes")
 				plan := clitest.Succeed(t, "restore", "--from", from, scope, "--dry-run").Out
 				clitest.Succeed(t, "restore", "--from", from, scope, "--yes")
-				if _, p := savedState(t, l); max(p.Length, p.Extension) < time.Hour || p.End("l/member") < command.Never || p.End("l/timed") >= command.Never {
+				if _, p := savedState(t, l); p.End("l/member") < command.Never || p.End("l/timed") < command.Never {
 					t.Errorf("%d %s %s: the pause is %+v", reused, from, scope, p)
 				}
 				if is := s.State("l/member"); is != clitest.AbsentKey || !strings.Contains(plan, "delete   l/member") {
@@ -53,14 +53,14 @@ func TestRestore_NamesTheLockedKeysThatItKeeps(t *testing.T) {
 	l.Request("PUT", "/v1/kv/k?cas=0", "") // an entry without a revision
 	clitest.Succeed(t, "snapshot", "save", file)
 	s.Move("held", clitest.AbsentKey, clitest.KeyState{Kind: "release", Value: "new"})
-	for strict := range 2 {
-		t.Setenv(cliutil.StrictVariable, fmt.Sprint(strict))
-		clitest.WantOnStderr(t, strict, `the source: "held";`, "restore", "--from", file, "--yes", "--all")
-		clitest.WantOnStderr(t, strict, `the source: "held";`, "snapshot", "restore", file, "--yes")
-	}
+	clitest.WantOnStderr(t, 1, `the source: "held";`, "restore", "--from", file, "--yes", "--all")
+	clitest.WantOnStderr(t, 1, `the source: "held";`, "snapshot", "restore", file, "--yes")
 	clitest.Succeed(t, "lock", "--try", "free", "--", "true") // the cluster's own past needs no pause
 	s.Move("held", clitest.KeyState{Kind: "release", Value: "new"}, clitest.KeyState{Kind: "permanent", Value: "new"})
-	clitest.Succeed(t, "restore", "--from", file, "--yes", "--all")
+	for i := range 2 * cliutil.StepsShown { // the source has no value that these locks could hide
+		s.Move(fmt.Sprint("later/", i), clitest.AbsentKey, clitest.KeyState{Kind: "release", Value: "new"})
+	}
+	clitest.WantOnStderr(t, 0, "that the source lacks", "restore", "--from", file, "--yes", "--all")
 }
 
 // runRemedy runs the restore command at the end of a line of message.
@@ -82,7 +82,7 @@ func TestRestore_PrintsACommandThatRestoresAKeptKey(t *testing.T) {
 	want := s.State("held")
 	clitest.FollowWithJournal(t, "vault", dir)()
 	s.Move("held", clitest.AbsentKey, clitest.KeyState{Kind: "release", Value: "new"})
-	message := clitest.Succeed(t, "restore", "--from", dir, "--yes").Err
+	message := clitest.Run(t, "", "restore", "--from", dir, "--yes").Err
 	s.Move("held", clitest.KeyState{Kind: "release", Value: "new"}, clitest.KeyState{Kind: "permanent", Value: "new"})
 	clitest.FollowWithJournal(t, "vault", dir)()
 	runRemedy(t, message)
@@ -100,8 +100,6 @@ func TestRestore_ObjectsToARebuildFromAFileIfJournalsWereRequired(t *testing.T) 
 	rebuild := func(more ...string) []string {
 		return append([]string{"restore", "--from", file, "--data-dir", t.TempDir(), "--node", "n1", "--site", "home"}, more...)
 	}
-	clitest.WantOnStderr(t, 0, "only in vault", rebuild()...)
-	t.Setenv(cliutil.StrictVariable, "1")
 	clitest.Succeed(t, "restore", "--from", file, "--prefix=l/", "--yes") // its own cluster
 	stop()
 	clitest.WantOnStderr(t, 1, "only in vault", rebuild()...)
@@ -110,29 +108,29 @@ func TestRestore_ObjectsToARebuildFromAFileIfJournalsWereRequired(t *testing.T) 
 	clitest.Succeed(t, rebuild(strings.Fields(accept)[:2]...)...)
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "k")
 	for _, route := range []string{"restore --from", "restore --prefix=l/ --from", "undo l/ --from", "snapshot restore"} {
-		clitest.WantOnStderr(t, 1, "only in vault", append(strings.Fields(route), file, "--yes", "--allow-foreign")...)
+		clitest.WantOnStderr(t, 1, "only in vault", append(strings.Fields(route), file, "--yes", "--allow=mismatch")...)
 	}
 	clitest.Succeed(t, "restore", "--from", file, "--prefix=m/", "--yes")
-	runRemedy(t, clitest.Run(t, "", "snapshot", "restore", file, "--yes", "--allow-foreign").Err)
+	runRemedy(t, clitest.Run(t, "", "snapshot", "restore", file, "--yes", "--allow=mismatch").Err)
 }
 
 func TestRestore_DoesNotRepeatAPauseThatTheClusterHasEnded(t *testing.T) {
 	long.Skip(t)
 	l, dir := clitest.NewNode(t), t.TempDir()
 	clitest.StartNodeWithKeys(t, l, "k", "l/a")
-	rollBack := clitest.SaveDisk(clitest.NewKeyStager(t, l.Config.HTTP), l)
+	revertDisk := clitest.SaveDisk(clitest.NewKeyStager(t, l.Config.HTTP), l)
 	l.Request("PUT", "/v1/kv/l/timed?acquire="+strings.TrimSpace(clitest.Succeed(t, "session", "create", "--ttl", "1h").Out), "")
 	clitest.FollowWithJournal(t, "vault", dir)()
-	rollBack()
+	revertDisk()
 	clitest.Succeed(t, "operator", "advance-revision", "--yes")
 	clitest.Succeed(t, "operator", "lock-pause", "indefinite", "--yes")
 	clitest.FollowWithJournal(t, "vault", dir)()
 	for _, scope := range []string{"--prefix=l/", "--all"} {
 		clitest.Succeed(t, "operator", "lock-pause", "end", "--yes")
-		clitest.WantOnStderr(t, 0, "all locks", "restore", "--from", dir, "--timeline=1", scope, "--dry-run")
+		clitest.WantOnStderr(t, 0, command.LocksStayPaused, "restore", "--from", dir, "--timeline=1", scope, "--dry-run")
 		clitest.Succeed(t, "lock", "--try", "free", "--", "true")
 		clitest.Succeed(t, "restore", "--from", dir, "--timeline=1", scope, "--yes")
-		if _, p := savedState(t, l); max(p.Length, p.Extension).Truncate(time.Hour) != time.Hour {
+		if _, p := savedState(t, l); p.End("l/timed") < command.Never || (p.End("l/free") >= command.Never) != (scope == "--all") {
 			t.Errorf("%s: the pause is %+v", scope, p)
 		}
 	}
@@ -144,7 +142,7 @@ func TestJournalRecover_ContinuesFromAJournalWithLaterWrites(t *testing.T) {
 	s := clitest.NewKeyStager(t, l.Config.HTTP)
 	clitest.FollowWithJournal(t, "vault", vault)()
 	clitest.FollowWithJournal(t, "off", off)()
-	rollBack := clitest.SaveDisk(s, l)
+	revertDisk := clitest.SaveDisk(s, l)
 	stopVault, stopOff := clitest.FollowWithJournal(t, "vault", vault), clitest.FollowWithJournal(t, "off", off)
 	clitest.Succeed(t, "backup", "require", "two/", "--journaled", "1:vault,off")
 	clitest.Succeed(t, "kv", "put", "two/a", "last")
@@ -152,18 +150,16 @@ func TestJournalRecover_ContinuesFromAJournalWithLaterWrites(t *testing.T) {
 	stopVault()
 	clitest.Succeed(t, "kv", "put", "two/a", "last")
 	stopOff()
-	rollBack()
+	revertDisk()
 	clitest.Succeed(t, "operator", "advance-revision", "--yes")
 	clitest.FollowWithJournal(t, "vault", vault)
 	recoverFrom := func(dir string, status int, message, value string) {
 		t.Helper()
-		clitest.WantOnStderr(t, status, message, "journal", "recover", dir, "--timeline", "1", "--prefix", "two/", "--yes")
+		clitest.WantOnStderr(t, status, message, "backup", "journal", "recover", dir, "--timeline", "1", "--prefix", "two/", "--yes")
 		if is := s.State("two/a"); is.Value != value {
 			t.Errorf("got %v, want %s", is, value)
 		}
 	}
-	recoverFrom(vault, 0, "only in off", "lagging")
-	t.Setenv(cliutil.StrictVariable, "1")
 	recoverFrom(vault, 1, "only in off", "lagging")
 	recoverFrom(off, 0, "", "last")
 	recoverFrom(vault, 1, "conflict", "last")
@@ -179,14 +175,11 @@ func TestRestore_ObjectsToLocksThatBothClustersHold(t *testing.T) {
 	start()
 	clitest.Succeed(t, "snapshot", "save", file)
 	start()
-	for _, strict := range []int{1, 0} {
-		t.Setenv(cliutil.StrictVariable, fmt.Sprint(strict))
-		clitest.WantOnStderr(t, strict, `two holders (held)`, "restore", "--from", file, "--yes", "--allow-foreign")
-	}
+	clitest.WantOnStderr(t, 1, `two holders (held)`, "restore", "--from", file, "--yes", "--allow=mismatch")
 }
 
 func TestRestore_ObjectsToARebuildFromAFileIfTheClusterHadABackup(t *testing.T) {
-	clitest.StartStrictWithKeys(t, "k")
+	clitest.StartInDirWithKeys(t, "k")
 	backup := t.TempDir()
 	clitest.SucceedLines(t, "backup set --wait 1m --to "+backup, "snapshot save file")
 	clitest.WantLine(t, "restore --from file --data-dir new --node n1 --site home", 1, backup)

@@ -3,11 +3,11 @@ package restorecmd
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/agent"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/store"
 	"github.com/holdfast-db/holdfast/store/datadir"
 )
@@ -20,9 +20,8 @@ func TestRestore_ObjectsToTheDataOfAnotherCluster(t *testing.T) {
 	clitest.Succeed(t, "backup", "set", "--to", backup)
 	clitest.Succeed(t, "kv", "put", "app/a", "2", "--reason", "deploy", "--journaled", "backup", "--wait", "1m")
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a")
-	t.Setenv(cliutil.StrictVariable, "1")
 	clitest.Succeed(t, "restore", "--from", file, "--prefix", "new/", "--yes") // nothing is replaced
-	clitest.WantOnStderr(t, 1, "check the address", "journal", "recover", backup, "--yes")
+	clitest.WantOnStderr(t, 1, "check the address", "backup", "journal", "recover", backup, "--yes")
 	for _, args := range [][]string{
 		{"undo", "app/", "--from", backup, "--author", "reason:deploy", "--force"},
 		{"undo", "app/", "--from", file, "--force"},
@@ -34,10 +33,9 @@ func TestRestore_ObjectsToTheDataOfAnotherCluster(t *testing.T) {
 		clitest.WantOnStderr(t, 0, "mismatch", append(args, "--dry-run")...)
 		clitest.WantOnStderr(t, 1, "--allow mismatch", append(args, "--yes")...)
 		clitest.Succeed(t, "kv", "get", "app/a").WantOutput(t, "production\n")
-		clitest.Succeed(t, append(args, "--yes", "--allow-foreign")...)
+		clitest.Succeed(t, append(args, "--yes", "--allow=mismatch")...)
 	}
-	t.Setenv(cliutil.StrictVariable, "")
-	clitest.WantOnStderr(t, 0, "mismatch", "snapshot", "restore", file)
+	clitest.WantOnStderr(t, 1, "--yes", "snapshot", "restore", file, "--allow", "mismatch")
 }
 
 func TestJournalRecover_RejectsTheSetAsideFileOfAnotherCluster(t *testing.T) {
@@ -65,19 +63,19 @@ func TestJournalRecover_RejectsTheSetAsideFileOfAnotherCluster(t *testing.T) {
 	}
 	l.Start()
 	l.Request("PUT", "/v1/kv/other", "1")
-	clitest.Succeed(t, "journal", "recover", file, "--yes")
+	clitest.Succeed(t, "backup", "journal", "recover", file, "--yes")
 
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t))
-	clitest.WantOnStderr(t, 1, "--allow mismatch", "journal", "recover", file, "--yes")
+	clitest.WantOnStderr(t, 1, "--allow mismatch", "backup", "journal", "recover", file, "--yes")
 	clitest.Succeed(t, "kv", "list").WantOutput(t, "")
-	clitest.Succeed(t, "journal", "recover", file, "--yes", "--allow-foreign")
+	clitest.Succeed(t, "backup", "journal", "recover", file, "--yes", "--allow=mismatch")
 	clitest.Succeed(t, "kv", "list").WantOutput(t, "secret\n")
-	clitest.Succeed(t, "kv", "import", file)
+	clitest.Succeed(t, "kv", "import", file, "--allow", "overwrite")
 }
 
 func TestJournalRecover_RejectsAnEmptyFile(t *testing.T) {
 	clitest.NewFakeNode(t)
-	clitest.WantOnStderr(t, 1, "is empty", "journal", "recover", os.DevNull, "--yes")
+	clitest.WantOnStderr(t, 1, "is empty", "backup", "journal", "recover", os.DevNull, "--yes")
 }
 
 func TestRestore_OutputKeepsAFileWithOtherData(t *testing.T) {
@@ -91,9 +89,6 @@ func TestRestore_OutputKeepsAFileWithOtherData(t *testing.T) {
 	clitest.Succeed(t, "snapshot", "save", "all.snap")
 	clitest.EditFile(t, "only-copy", `{"revision":7,"at":"2026-03-01T14:05:00Z","op":"put"}`)
 	clitest.WantOnStderr(t, 1, "a set-aside file", "restore", "--from", "all.snap", "-o", "only-copy")
-	clitest.EditFile(t, "reused", "age-encryption.org/v1\n") // Released scripts may encrypt their output in place.
-	clitest.WantOnStderr(t, 0, "an encrypted file", "restore", "--from", "all.snap", "-o", "reused")
-	t.Setenv(cliutil.StrictVariable, "1")
 	clitest.EditFile(t, "only-copy", "age-encryption.org/v1\n")
 	clitest.WantOnStderr(t, 1, "an encrypted file", "restore", "--from", "all.snap", "-o", "only-copy")
 	for range 2 {
@@ -108,6 +103,16 @@ func TestRestore_NamesTheBackupOfAForeignFile(t *testing.T) {
 	b := clitest.StartMirrorPair(t, "a")
 	clitest.SucceedLines(t, "backup set --to "+t.TempDir(), "snapshot save s.snap")
 	for _, restore := range []string{"restore --from", "snapshot restore"} {
-		clitest.WantLine(t, restore+" s.snap --yes --allow-foreign --http-addr "+b, 1, "later writes may be in the backup")
+		clitest.WantLine(t, restore+" s.snap --yes --allow mismatch --http-addr "+b, 1, "later writes may be in the backup")
 	}
+}
+
+func TestRestore_DeletesTheKeysSinceANamedPointInTime(t *testing.T) {
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "a")
+	t.Chdir(t.TempDir())
+	_, saved, _ := strings.Cut(clitest.SucceedLines(t, "snapshot save s.snap"), "at index ")
+	clitest.SucceedLines(t, "kv put b 1", "kv put c 1", "kv put d 1")
+	clitest.WantLine(t, "restore --from s.snap --yes", 1, "--allow mass-delete")
+	clitest.SucceedLines(t, "restore --from s.snap --yes --rev "+strings.Fields(saved)[0])
+	clitest.Succeed(t, "kv", "list").WantOutput(t, "a\n")
 }

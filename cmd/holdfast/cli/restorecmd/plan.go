@@ -21,7 +21,7 @@ import (
 func (f *undoFlags) confirmRestore(cmd *cobra.Command, c *client.Client, a snapshotFile, ask bool) error {
 	if (f.superseded != nil || !f.isJournal) && !isOwn(cmd, c, a.Info) { // The data's own cluster knows of later revocations.
 		if !f.isJournal {
-			fmt.Fprintln(cmd.ErrOrStderr(), "note:", unknownRevocations)
+			cmd.PrintErrln("note:", unknownRevocations)
 		}
 		if err := f.findLaterRestrictions(cmd); err != nil {
 			return err
@@ -52,7 +52,7 @@ func noteStricterMode(cmd *cobra.Command, c *client.Client, a snapshotFile) {
 	var saved command.ACLSetting
 	source, err := backup.ReadSource(a.fromStart())
 	if err == nil && json.Unmarshal([]byte(source.Settings[command.SettingACLMode]), &saved) == nil && saved.Mode.Compare(current) > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "note: the source was saved in the ACL mode %s, and this cluster's mode is %s; "+
+		cmd.PrintErrf("note: the source was saved in the ACL mode %s, and this cluster's mode is %s; "+
 			"another cluster's data can raise the mode, so check holdfast acl mode afterwards\n", saved.Mode, current)
 	}
 }
@@ -64,9 +64,6 @@ func (f *undoFlags) showRestore(cmd *cobra.Command, c *client.Client, a snapshot
 		return "", err
 	}
 	plan, sum := preview.plan, preview.sum
-	if plan.Lost {
-		fmt.Fprintln(cmd.ErrOrStderr(), "note: the source is a lost timeline, so the restore may pause all locks until its holders can have stopped")
-	}
 	current, meta, err := c.Snapshot(cmd.Context())
 	if err != nil {
 		return "", err
@@ -104,7 +101,7 @@ func historyWarning(ctx context.Context, c *client.Client) string {
 	}
 	var current, others []string
 	for _, j := range journals {
-		if j.State == "level" {
+		if j.State == command.JournalCaughtUp {
 			current = append(current, j.Name)
 		} else {
 			others = append(others, j.Name+" is "+j.State)

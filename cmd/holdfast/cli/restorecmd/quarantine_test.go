@@ -5,10 +5,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
@@ -35,25 +34,25 @@ func TestRestore_AllowsForQuarantinedRevisions(t *testing.T) {
 	check(os.CopyFS(refetched, os.DirFS(backup)))
 	check(os.WriteFile(filepath.Join(refetched, "quarantine-"+filepath.Base(corrupt)), nil, 0o600))
 	check(os.Truncate(corrupt, 0))
-	clitest.Succeed(t, "journal", "--repair", "--to", backup, "--yes")
-	clitest.WantOnStderr(t, 0, "journal recover", "restore", "--from", backup, "-o", file)
+	clitest.Succeed(t, "backup", "journal", "--repair", "--to", backup, "--yes")
+	clitest.WantOnStderr(t, 1, "journal recover", "restore", "--from", backup, "-o", file)
+	clitest.Succeed(t, "restore", "--from", backup, "-o", file, "--allow", "overwrite")
 
 	for _, from := range []string{backup, file} {
 		for _, offline := range []bool{true, false} {
 			l := clitest.NewNode(t)
 			if offline {
-				clitest.Succeed(t, "restore", "--from", from, "--data-dir", l.Config.DataDir, "--node", "n1", "--site", "home")
+				clitest.Succeed(t, "restore", "--from", from, "--data-dir", l.Config.DataDir, "--node", "n1", "--site", "home", "--allow", "overwrite")
 			}
 			clitest.StartNodeWithKeys(t, l, "a")
 			if !offline {
-				clitest.Succeed(t, "restore", "--from", from, "--yes")
+				clitest.Succeed(t, "restore", "--from", from, "--yes", "--allow", "overwrite,mismatch")
 			}
-			if _, pause := savedState(t, l); !pause.Unknown || pause.Length < time.Hour {
+			if _, pause := savedState(t, l); pause.End("free") < command.Never {
 				t.Errorf("from %s, offline %v: %+v", from, offline, pause)
 			}
 		}
 	}
-	t.Setenv(cliutil.StrictVariable, "1")
 	clitest.WantOnStderr(t, 1, "are not restored", "restore", "--from", backup, "-o", file+"2")
 	clitest.Succeed(t, "restore", "--from", refetched, "-o", file+"2")
 }

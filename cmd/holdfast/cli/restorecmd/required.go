@@ -53,8 +53,8 @@ func (f *undoFlags) findRequiredJournals(cmd *cobra.Command, info snapfile.Info,
 	}
 	elsewhere := (&snapfile.SourceLocks{Elsewhere: journals.required}).Under(info.Prefix).Elsewhere
 	var hazard string
-	switch f.unjournaled = len(elsewhere) > 0; {
-	case f.unjournaled:
+	switch {
+	case len(elsewhere) > 0:
 		hazard = lost.DescribeElsewhere(elsewhere, info.Revision)
 	case len(journals.all) > 0 && info.Covers("") && f.output == "":
 		hazard = fmt.Sprintf("the file ends at revision %d, and later writes may be in %s", info.Revision, strings.Join(journals.all, " or "))

@@ -3,12 +3,10 @@ package restorecmd
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -16,11 +14,9 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/backupcmd"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/display"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/review"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/delivery/keyfile"
 	"github.com/holdfast-db/holdfast/feature/recovery/lost"
-	"github.com/holdfast-db/holdfast/internal/recovery"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store/snapfile"
@@ -142,13 +138,16 @@ func (f *undoFlags) save(cmd *cobra.Command, a snapshotFile, prefix string) erro
 		return err
 	}
 	if a.Prefix != "" {
-		fmt.Fprintf(cmd.ErrOrStderr(), "note: the file holds only one prefix, so restore it with holdfast restore --from FILE --prefix %s\n",
+		cmd.PrintErrf("note: the file holds only one prefix, so restore it with holdfast restore --from FILE --prefix %s\n",
 			cliutil.QuotePrefix(a.Prefix))
 	}
 	return f.conn.LineTo(messages, a, "saved %s at index %d to %s (%s)", units.Plural(a.Keys, "key"), a.Revision, f.output, units.Bytes(uint64(a.file.Size())))
 }
 
 func (f *undoFlags) replaceAll(cmd *cobra.Command, c *client.Client, a snapshotFile) error {
+	if f.when.given() && a.Keys > 0 && isOwn(cmd, c, a.Info) { // Going back to a named point in time deletes the later keys.
+		_ = cmd.Flags().Set("allow", string(command.EffectMassDelete))
+	}
 	if err := f.confirmRestore(cmd, c, a, !f.yes); err != nil || f.dryRun {
 		return err
 	}
@@ -169,36 +168,12 @@ func (f *undoFlags) restoreAll(cmd *cobra.Command, c *client.Client, snapshot *i
 	_, _, invalid := c.Token(ctx, "self")
 	kept := findKeptKeys(cmd, c, snapshot)
 
-	timeout := quickPlanTime
-	if cliutil.Strict() { // a slow response must not decide whether locks stay paused
-		timeout = max(timeout, 30*time.Second)
-	}
-	brief, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	if now, err := lost.BaseHeader(brief, c, command.BaseRequest{}); err != nil && !cliutil.Strict() {
-		fmt.Fprintln(cmd.ErrOrStderr(), "note: if the data is from another cluster,", review.UnknownHolders)
-	} else if err != nil || now.Cluster != command.ShortID(info.Cluster) || now.Revision < info.Reached() {
-		if f.unjournaled { // those journals may know of later locks
-			locks := lost.Locks{Cause: info.PauseCause("")}
-			locks.Cover(recovery.Evidence{Incomplete: true}, 0)
-			if err := locks.ExtendPause(cmd.Context(), c, cmd.ErrOrStderr(), cliutil.Strict()); err != nil {
-				return client.Meta{}, err
-			}
-		}
-		if err := review.CheckEarlierHolders(cmd, c); err != nil {
-			return client.Meta{}, err
-		}
-	}
-
 	meta, err := c.Restore(ctx, snapshot)
 	if err != nil {
 		return meta, err
 	}
 
 	note := func(text string) { fmt.Fprintln(cmd.ErrOrStderr(), "note:", text) }
-	if meta.Index < info.Reached() {
-		cliutil.Warner(cmd)(fmt.Sprintf("fencing tokens up to %d may be repeated, because a member is too old to advance the revision", info.Reached()))
-	}
 	if info.EphemeralKeys > 0 {
 		note(display.Ephemeral(info.EphemeralKeys))
 	}
@@ -213,7 +188,6 @@ func (f *undoFlags) restoreAll(cmd *cobra.Command, c *client.Client, snapshot *i
 		note("the token that you used did not exist at the restored point in time, and no longer works; use one that did")
 	}
 	if kept.lost {
-		note("the source is a lost timeline, so locks may be paused for its holders; holdfast doctor shows for how long")
 		for _, l := range backup.Unrecovered {
 			note(lost.AcknowledgeAdvice(l))
 		}

@@ -95,9 +95,8 @@ func TestBackupOff_SaysWhereTheFilesRemain(t *testing.T) {
 	}
 }
 
-func TestImportExport_AdviseOnCommonMistakes(t *testing.T) {
+func TestKVExport_WarnsOfAPrefixWithoutKeys(t *testing.T) {
 	clitest.NewFakeNode(t)
-	clitest.Run(t, "", "import", "keys.json").WantError(t, "takes no arguments", "holdfast kv import FILE")
 	r := clitest.Run(t, "", "kv", "export", "typo/", "-o", filepath.Join(t.TempDir(), "keys.json"))
 	if r.Status != 0 || !strings.Contains(r.Err, `no key that begins with "typo/"`) {
 		t.Errorf("%+v", r)
@@ -188,7 +187,7 @@ func TestRestore_NamesTheDeletedTokensThatItBringsBack(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "all.snap")
 	clitest.Succeed(t, "snapshot", "save", file)
 	clitest.Succeed(t, "acl", "token", "delete", leaked, "--yes")
-	if r := clitest.Succeed(t, "snapshot", "restore", file); !strings.Contains(r.Err, leaked+" leaked") || strings.Contains(r.Err, kept) {
+	if r := clitest.Succeed(t, "snapshot", "restore", file, "--yes", "--allow", "expose"); !strings.Contains(r.Err, leaked+" leaked") || strings.Contains(r.Err, kept) {
 		t.Errorf("%+v", r)
 	}
 }

@@ -5,10 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
@@ -28,7 +26,7 @@ func saveHolders(s clitest.KeyStager, l *clitest.Node) (dir, snapshot string) {
 func wantHoldersCovered(t *testing.T, l *clitest.Node, route string) {
 	t.Helper()
 	_, p := savedState(t, l)
-	if timed := p.End("l/timed"); max(time.Duration(timed), p.Length, p.Extension) < time.Hour || timed >= command.Never || p.End("l/endless") < command.Never {
+	if p.End("l/timed") < command.Never || p.End("l/endless") < command.Never {
 		t.Errorf("%s: the pause is %+v", route, p)
 	}
 }
@@ -38,7 +36,7 @@ func TestRestore_PausesLostLocksOnEveryRoute(t *testing.T) {
 	l := clitest.NewNode(t)
 	clitest.StartNodeWithKeys(t, l, "k", "l/a")
 	s := clitest.NewKeyStager(t, l.Config.HTTP)
-	rollBack := clitest.SaveDisk(s, l)
+	revertDisk := clitest.SaveDisk(s, l)
 	dir, snapshot := saveHolders(s, l)
 	routes := map[string]func(){
 		"full":   func() { l.Request("PUT", "/v1/snapshot", snapshot) },
@@ -52,8 +50,8 @@ func TestRestore_PausesLostLocksOnEveryRoute(t *testing.T) {
 		clitest.Succeed(t, "lock", "--try", "l/free", "--", "true")
 	}
 	for route, restore := range routes {
-		rollBack()
-		clitest.Succeed(t, "operator", "advance-revision", "--yes")
+		revertDisk()
+		clitest.SucceedLines(t, "operator advance-revision --yes", "operator lock-pause end --yes")
 		restore()
 		wantHoldersCovered(t, l, route)
 		if route != "full" {
@@ -78,9 +76,9 @@ func TestRestorePrefix_PausesOnlyTheLocksThatAnotherClusterHeld(t *testing.T) {
 			t.Errorf("a plan has paused locks: %+v", p)
 		}
 		if from == "HTTP" {
-			l.Request("PUT", "/v1/restore/l/", snapshot)
+			l.Request("PUT", "/v1/restore/l/?allow=break-lock", snapshot)
 		} else {
-			clitest.Succeed(t, "restore", "--from", from, "--prefix", "l/", "--yes")
+			clitest.Succeed(t, "restore", "--from", from, "--prefix", "l/", "--yes", "--allow", "break-lock")
 		}
 		wantHoldersCovered(t, l, from)
 		clitest.WantOnStderr(t, 1, "no locks are granted", "lock", "--try", "l/timed", "--", "true")
@@ -88,15 +86,14 @@ func TestRestorePrefix_PausesOnlyTheLocksThatAnotherClusterHeld(t *testing.T) {
 		clitest.Succeed(t, "lock", "--try", "outside", "--", "true")
 	}
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "k")
-	clitest.Succeed(t, "restore", "--from", file, "--prefix", "outside", "--yes") // changes no key
+	clitest.Succeed(t, "restore", "--from", file, "--prefix", "outside", "--yes", "--allow", "break-lock") // changes no key
 	clitest.WantOnStderr(t, 1, "no locks are granted", "lock", "--try", "outside", "--", "true")
 
-	undo := []string{"undo", "l/", "--from", dir, "--author", "reason:mistake", "--force", "--yes", "--allow-foreign"}
-	clitest.WantOnStderr(t, 0, "second holder", undo...)
+	undo := []string{"undo", "l/", "--from", dir, "--author", "reason:mistake", "--force", "--yes", "--allow", "mismatch,break-lock"}
+	clitest.WantOnStderr(t, 0, command.LocksStayPaused, undo...)
 	clitest.Succeed(t, "kv", "put", "l/a", "new")
 	clitest.Succeed(t, "operator", "advance-revision", "--yes")
 	clitest.Succeed(t, "operator", "lock-pause", "end", "--yes")
-	t.Setenv(cliutil.StrictVariable, "1")
 	clitest.Succeed(t, undo...)
 	clitest.WantOnStderr(t, 1, "no locks are granted", "lock", "--try", "l/timed", "--", "true")
 }

@@ -64,7 +64,7 @@ Exit status: 0 if the snapshot was saved, otherwise 1 or 2.`,
 	}
 
 	cmd.Flags().BoolVar(&stale, "stale", false, "save the node's local replica, however stale it is; works without a leader")
-	review.AddFlags(cmd, review.Released{"force": {command.EffectMassDelete, command.EffectMismatch, command.EffectOverwrite}})
+	review.AddFlags(cmd)
 	cmd.Flags().Bool("yes", false, "do not ask before replacing a file that has keys with one that has none")
 
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
@@ -99,7 +99,7 @@ Exit status: 0 if the snapshot was saved, otherwise 1 or 2.`,
 			if stale && !meta.KnownLeader {
 				warnOfNewerReplica(cmd, c, meta.Site, r.Revision)
 			}
-			return confirmReplacement(cmd, c, r.File, r.Info)
+			return confirmReplacement(cmd, r.File, r.Info)
 		})
 		p.clear()
 		if errors.Is(err, command.ErrSnapshotFile) {
@@ -122,8 +122,8 @@ func warnOfNewerReplica(cmd *cobra.Command, c *client.Client, site string, revis
 	if plan, _, err := c.PromoteSite(ctx, site, "", true); err != nil {
 		cliutil.Warner(cmd)("this node has no leader, and other members may have later writes; compare their revisions with holdfast status before you rebuild from this file")
 	} else if plan.Revision > revision {
-		cliutil.Warner(cmd)(fmt.Sprintf("this file ends at revision %d, but %s has revision %d; save a snapshot there before you rebuild",
-			revision, plan.Source, plan.Revision))
+		cliutil.Warnf(cmd, "this file ends at revision %d, but %s has revision %d; save a snapshot there before you rebuild",
+			revision, plan.Source, plan.Revision)
 	}
 }
 
@@ -173,8 +173,7 @@ func newSnapshotRestore() *cobra.Command {
 those of a snapshot file, on all nodes in one step. The cluster's history is
 discarded, so the restore can only be undone from a backup or journal.
 
-At a terminal the command lists the changes and asks for confirmation. Without a
-terminal, as in a script, it restores at once, even without --yes.
+The command lists the changes and asks for confirmation. A script needs --yes.
 
 Keys that are not in the file are deleted. A file that holds only one prefix is
 rejected if the cluster has other keys. To restore only one prefix, use
@@ -186,8 +185,8 @@ their indexes, and the cluster's index continues above both. FILE may be - for
 standard input.
 
 Exit status: 0 if it is restored, 1 if it was rejected, 2 if no node could do it
-or the outcome is unknown. In strict mode, the status is also 1 if the file is
-restored except for locked keys that differ from it.`,
+or the outcome is unknown. The status is also 1 if the file is restored except
+for locked keys that have another value in it.`,
 		Example: `  holdfast snapshot restore backup.snap --dry-run
   holdfast snapshot restore backup.snap`,
 		Args: cliutil.Args(1, 1),
@@ -220,7 +219,7 @@ restored except for locked keys that differ from it.`,
 			if err := checkSource(cmd, c, source, ""); err != nil {
 				return err
 			}
-			if err := flags.confirmRestore(cmd, c, source, cliutil.MustConfirm(cmd, flags.yes)); err != nil || flags.dryRun {
+			if err := flags.confirmRestore(cmd, c, source, !flags.yes); err != nil || flags.dryRun {
 				return err
 			}
 
@@ -242,7 +241,7 @@ restored except for locked keys that differ from it.`,
 	conn.Add(cmd)
 	cmd.Flags().BoolVar(&flags.dryRun, "dry-run", false, "list every change without applying it")
 	cmd.Flags().BoolVar(&flags.yes, "yes", false, cliutil.YesHelp)
-	addAllow(cmd)
+	review.AddFlags(cmd)
 	adviseOnFlag(cmd, "prefix", "this command replaces all keys; to restore one prefix, use holdfast restore --from FILE --prefix PREFIX")
 	return cmd
 }
@@ -405,14 +404,11 @@ func openSnapshotFile(cmd *cobra.Command, path string) (r snapshotReport, f *os.
 
 // confirmReplacement confirms the effects of saving next at path. Even a script needs --yes to replace keys with
 // none, because a scheduled save would otherwise destroy the last snapshot file while a lost cluster is being rebuilt.
-func confirmReplacement(cmd *cobra.Command, c *client.Client, path string, next snapfile.Info) error {
+func confirmReplacement(cmd *cobra.Command, path string, next snapfile.Info) error {
 	plan, action := replacedFileEffects(cmd, path, next, false), ""
 	if next.Keys == 0 && keyfile.HasKeys(path) {
 		action = "replace " + path + ", which has keys, with a file without keys"
 		plan.Effects = slices.DeleteFunc(plan.Effects, func(e command.Effect) bool { return e.Kind == command.EffectMassDelete })
-	}
-	if len(plan.Effects) > 0 {
-		plan.Enforced = review.IsEnforced(cmd.Context(), c)
 	}
 	_, err := review.Confirm(cmd, plan, action)
 	return err

@@ -25,7 +25,7 @@ func TestSnapshot_SaveInspectRestore(t *testing.T) {
 			w.Header().Set("X-Consul-Index", "7")
 			return
 		}
-		if r.Method == http.MethodGet {
+		if r.Method == http.MethodGet && r.URL.Path == "/v1/snapshot" {
 			asked = r.URL.RawQuery
 		}
 		_, _ = w.Write(content)
@@ -47,7 +47,7 @@ func TestSnapshot_SaveInspectRestore(t *testing.T) {
 	if r := clitest.Run(t, "", "snapshot", "inspect", file); r.Status != 0 || !strings.Contains(r.Out, "Keys        1 (2 B)") {
 		t.Errorf("%+v", r)
 	}
-	if r := clitest.Run(t, "", "snapshot", "restore", file); r.Status != 0 || !strings.HasPrefix(r.Out, "restored 1 key from index 1; the cluster is now at index 7") || restored != string(content) {
+	if r := clitest.Run(t, "", "snapshot", "restore", file, "--yes"); r.Status != 0 || !strings.HasPrefix(r.Out, "restored 1 key from index 1; the cluster is now at index 7") || restored != string(content) {
 		t.Errorf("%+v, %d bytes were sent", r, len(restored))
 	}
 }

@@ -55,7 +55,7 @@ func (f *undoFlags) withSnapshotFile(cmd *cobra.Command, prefix *string, use fun
 }
 
 // checkSource rejects a restore of prefix that would delete keys which the snapshot file does not
-// cover. The node checks this too, unless it runs an older release.
+// cover. The node checks this too.
 func checkSource(cmd *cobra.Command, c *client.Client, info snapshotFile, prefix string) error {
 	return info.CheckRestore(prefix, func(prefix string) (uint64, error) {
 		keys, _, err := c.Count(cmd.Context(), prefix, client.Consistent())
@@ -107,7 +107,7 @@ func (f *undoFlags) restoreCommand(cmd *cobra.Command, revision uint64) string {
 	if cmd.Flags().Changed("http-addr") {
 		text += " --http-addr " + cliutil.ShellQuote(strings.Join(f.conn.Addresses, ","))
 	}
-	for _, name := range []string{"identity-file", "ca-file", "allow", "allow-foreign"} {
+	for _, name := range []string{"identity-file", "ca-file", "allow"} {
 		if flag := cmd.Flag(name); flag != nil && flag.Changed {
 			text += " --" + name + "=" + cliutil.ShellQuote(flag.Value.String())
 		}
@@ -134,7 +134,7 @@ func (f *undoFlags) withJournal(cmd *cobra.Command, use func(*journal.Reader, jo
 	}
 	defer r.Close()
 	if r.HoldErr != nil {
-		fmt.Fprintf(cmd.ErrOrStderr(),
+		cmd.PrintErrf(
 			"warning: cannot notify the journal's writer of this restore, so it may delete files that expire in the meantime: %v\n", r.HoldErr)
 	}
 
@@ -165,7 +165,7 @@ func (f *undoFlags) withJournal(cmd *cobra.Command, use func(*journal.Reader, jo
 	}
 	if !f.when.given() && r.Timeline == 0 && len(r.Spans) > 1 {
 		for _, note := range backupcmd.TimelineNotes(r.Coverage()[len(r.Spans)-2:]) {
-			fmt.Fprintln(cmd.ErrOrStderr(), "note:", note)
+			cmd.PrintErrln("note:", note)
 		}
 	}
 
@@ -177,7 +177,7 @@ func (f *undoFlags) withJournal(cmd *cobra.Command, use func(*journal.Reader, jo
 		return err
 	}
 	for _, corruption := range r.Skipped {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: skipped a corrupt file and used others instead: %v\n", corruption)
+		cmd.PrintErrf("warning: skipped a corrupt file and used others instead: %v\n", corruption)
 	}
 	return nil
 }
@@ -309,7 +309,7 @@ func (f *undoFlags) withPlainSnapshot(cmd *cobra.Command, info *snapfile.Info, u
 		return explainBadSnapshot(err, f.files.Location, recorded.Head)
 	}
 	if err == nil && info != nil {
-		printPointInTime(cmd, command.Found{Moment: command.PointInTime{Revision: info.Revision, Time: info.Wall}}, "the snapshot file")
+		printPointInTime(cmd, command.Found{Revision: info.Revision, Time: info.Wall}, "the snapshot file")
 	}
 	return err
 }

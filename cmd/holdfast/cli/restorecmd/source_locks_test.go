@@ -8,47 +8,39 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // wantPauseOnEveryRoute restores source, and a file that is made from it, into new clusters. All locks must be
-// paused for length, and the withheld ones indefinitely. A restore of the prefix l/ must pause only that prefix.
-func wantPauseOnEveryRoute(t *testing.T, source string, length time.Duration, withheld ...string) {
+// paused indefinitely. A restore of the prefix l/ must pause only that prefix.
+func wantPauseOnEveryRoute(t *testing.T, source string) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "file")
-	clitest.Succeed(t, "restore", "--from", source, "-o", file)
+	clitest.Succeed(t, "restore", "--from", source, "-o", file, "--allow", "overwrite")
 	for _, from := range []string{source, file} {
 		for _, offline := range []bool{true, false} {
 			l := clitest.NewNode(t)
 			if offline {
-				clitest.Succeed(t, "restore", "--from", from, "--data-dir", l.Config.DataDir, "--node", "n1", "--site", "home")
+				clitest.Succeed(t, "restore", "--from", from, "--data-dir", l.Config.DataDir, "--node", "n1", "--site", "home", "--allow", "overwrite")
 			}
 			clitest.StartNodeWithKeys(t, l, "a")
 			if !offline {
-				clitest.Succeed(t, "restore", "--from", from, "--yes")
+				clitest.Succeed(t, "restore", "--from", from, "--yes", "--allow", "overwrite,mismatch")
 			}
-			_, pause := savedState(t, l)
-			ok := pause.Length >= length && pause.End("l/free") < command.Never
-			for _, key := range withheld {
-				ok = ok && pause.End(key) >= command.Never
-			}
-			if !ok {
+			if _, pause := savedState(t, l); pause.End("free") < command.Never {
 				t.Errorf("from %s, offline %v: %+v", from, offline, pause)
 			}
 		}
 	}
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "a")
-	clitest.WantOnStderr(t, 0, "second holder", "restore", "--from", source, "--prefix", "l/", "--yes")
+	clitest.WantOnStderr(t, 0, command.LocksStayPaused, "restore", "--from", source, "--prefix", "l/", "--yes", "--allow", "overwrite,break-lock")
 	clitest.Succeed(t, "kv", "delete", "l/k")
 	clitest.Succeed(t, "operator", "advance-revision", "--yes")
 	clitest.Succeed(t, "operator", "lock-pause", "end", "--yes")
-	t.Setenv(cliutil.StrictVariable, "1")
-	clitest.Succeed(t, "restore", "--from", file, "--prefix", "l/", "--yes", "--allow-foreign")
+	clitest.Succeed(t, "restore", "--from", file, "--prefix", "l/", "--yes", "--allow", "overwrite,mismatch")
 	clitest.WantOnStderr(t, 1, "no locks are granted", "lock", "--try", "l/free", "--", "true")
 	clitest.Succeed(t, "lock", "--try", "other", "--", "true")
 }
@@ -91,14 +83,11 @@ func TestRestore_RemembersALostEnd(t *testing.T) {
 			if corruption == "no manifest" {
 				remove(list("manifest.json"))
 			}
-			clitest.Succeed(t, "journal", "--repair", "--to", backup, "--yes")
-			var withheld []string
-			if corruption == "corrupt" {
-				withheld = []string{"l/endless"}
-			} else {
+			clitest.Succeed(t, "backup", "journal", "--repair", "--to", backup, "--yes")
+			if corruption != "corrupt" {
 				remove(list("quarantine-*"))
 			}
-			wantPauseOnEveryRoute(t, backup, command.UnknownLocksPause, withheld...)
+			wantPauseOnEveryRoute(t, backup)
 			if corruption != "no manifest" {
 				clitest.WantOnStderr(t, 1, "are not restored", "restore", "--from", backup, "-o", filepath.Join(t.TempDir(), "file"))
 			}
@@ -115,7 +104,7 @@ func TestRestore_ContinuesARunningPause(t *testing.T) {
 	clitest.PutNow(old, "a", "paused")
 	clitest.Succeed(t, "snapshot", "save", file)
 	for name, source := range map[string]string{"backup": backup, "snapshot": file} {
-		t.Run(name, func(t *testing.T) { wantPauseOnEveryRoute(t, source, 50*time.Minute) })
+		t.Run(name, func(t *testing.T) { wantPauseOnEveryRoute(t, source) })
 	}
 }
 
@@ -128,14 +117,12 @@ func TestRestore_NamesTheJournalsThatMayHaveLaterWrites(t *testing.T) {
 	defer vault.Wait()
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
-	args := []string{"journal", "--name", "vault", "--to", t.TempDir()}
+	args := []string{"backup", "journal", "--name", "vault", "--to", t.TempDir()}
 	vault.Go(func() { clitest.Execute(ctx, args, strings.NewReader(""), io.Discard, io.Discard, nil) })
 	clitest.Eventually(t, "the journal confirms a write", func() bool { return clitest.Run(t, "", "kv", "put", "a", "1", "--journaled", "vault").Status == 0 })
 	for journaled, status := range map[string]int{"backup,vault": 0, "1:backup,vault": 1, "vault": 1} {
-		t.Setenv(cliutil.StrictVariable, "0")
-		clitest.Succeed(t, "backup", "require", "l/", "--journaled", journaled)
+		clitest.Succeed(t, "backup", "require", "l/", "--journaled", journaled, "--allow", "weaken-backup")
 		clitest.PutNow(old, "a", journaled)
-		t.Setenv(cliutil.StrictVariable, "1")
 		want := []string{"using revision", "only in vault"}[status]
 		clitest.WantOnStderr(t, status, want, "restore", "--from", backup, "--data-dir", t.TempDir(), "--node", "n1", "--site", "home")
 		clitest.WantOnStderr(t, 0, want, "restore", "--from", backup, "-o", filepath.Join(t.TempDir(), "file"))

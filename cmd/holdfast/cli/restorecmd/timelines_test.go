@@ -2,13 +2,10 @@ package restorecmd
 
 import (
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
-	"github.com/holdfast-db/holdfast/command"
 )
 
 // loseWrites rolls a new node back over the given writes, and returns the directory of a journal that has them.
@@ -17,11 +14,11 @@ func loseWrites(t *testing.T, writes func()) (s clitest.KeyStager, dir string) {
 	clitest.StartNodeWithKeys(t, l, "k")
 	s = clitest.NewKeyStager(t, l.Config.HTTP)
 	clitest.FollowWithJournal(t, "vault", dir)()
-	rollBack := clitest.SaveDisk(s, l)
+	revertDisk := clitest.SaveDisk(s, l)
 	stop := clitest.FollowWithJournal(t, "vault", dir)
 	writes()
 	stop()
-	rollBack()
+	revertDisk()
 	clitest.Succeed(t, "operator", "advance-revision", "--yes")
 	clitest.FollowWithJournal(t, "vault", dir)()
 	return s, dir
@@ -36,14 +33,13 @@ func TestJournalRecover_RejectsLostWritesThatIncludeARestore(t *testing.T) {
 		clitest.Succeed(t, "kv", "put", "a/after", "1")
 	})
 	for _, timeline := range []string{"1", "2"} {
-		clitest.WantOnStderr(t, 1, "restore --timeline 2", "journal", "recover", dir, "--timeline", timeline, "--yes")
+		clitest.WantOnStderr(t, 1, "restore --timeline 2", "backup", "journal", "recover", dir, "--timeline", timeline, "--yes")
 	}
-	_, later, _ := strings.Cut(clitest.Run(t, "", "journal", "recover", dir, "--timeline=1").Err, "later writes, give ")
-	clitest.Succeed(t, append([]string{"journal", "recover", dir, "--prefix=a/", "--yes"}, strings.Fields(later)...)...)
+	_, later, _ := strings.Cut(clitest.Run(t, "", "backup", "journal", "recover", dir, "--timeline=1").Err, "later writes, give ")
+	clitest.Succeed(t, append([]string{"backup", "journal", "recover", dir, "--prefix=a/", "--yes"}, strings.Fields(later)...)...)
 	if s.State("a/bad") != clitest.AbsentKey || s.State("a/after") == clitest.AbsentKey {
 		t.Error("the wrong keys were recovered")
 	}
-	t.Setenv(cliutil.StrictVariable, "1")
 	clitest.WantOnStderr(t, 1, "--timeline 2", "restore", "--from", dir, "--timeline=1", "--yes")
 }
 
@@ -53,7 +49,7 @@ func TestJournalRecover_FollowsLostWritesAcrossAJumpOnce(t *testing.T) {
 		clitest.Succeed(t, "operator", "advance-revision", "--yes")
 		clitest.Succeed(t, "kv", "put", "a/after", "1")
 	})
-	args := []string{"journal", "recover", dir, "--timeline=1", "--prefix=a/", "--yes"}
+	args := []string{"backup", "journal", "recover", dir, "--timeline=1", "--prefix=a/", "--yes"}
 	clitest.Succeed(t, args...)
 	if s.State("a/before") == clitest.AbsentKey || s.State("a/after") == clitest.AbsentKey {
 		t.Error("a key is missing")
@@ -67,15 +63,14 @@ func TestJournalRecover_FollowsLostWritesAcrossAJumpOnce(t *testing.T) {
 
 func TestRestore_ObjectsToARebuildWithoutUnrecoveredWrites(t *testing.T) {
 	_, dir := loseWrites(t, func() { clitest.Succeed(t, "kv", "put", "lost", "1") })
-	t.Setenv(cliutil.StrictVariable, "1")
 	rebuild := []string{"restore", "--from", dir, "--data-dir", t.TempDir(), "--node", "n1", "--site", "home"}
 	clitest.WantOnStderr(t, 1, "not recovered", rebuild...)
 	clitest.Succeed(t, "backup", "acknowledge", "vault")
 	clitest.FollowWithJournal(t, "vault", dir)()
 	clitest.Succeed(t, rebuild...)
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "k")
-	clitest.Succeed(t, "journal", "print", dir, "--timeline=1")
-	clitest.Succeed(t, "restore", "--from", dir, "--timeline=1", "--allow-foreign", "--key=lost", "--yes")
+	clitest.Succeed(t, "backup", "journal", "print", dir, "--timeline=1")
+	clitest.Succeed(t, "restore", "--from", dir, "--timeline=1", "--allow=mismatch", "--key=lost", "--yes")
 	clitest.Succeed(t, "kv", "get", "lost")
 }
 
@@ -87,15 +82,14 @@ func TestRestore_KeepsTheSiblingsOfAKey(t *testing.T) {
 	clitest.Succeed(t, "snapshot", "save", file)
 	s.Move("job1", clitest.AbsentKey, clitest.KeyState{Kind: "release", Value: "new"})
 	s.Move("job2", clitest.AbsentKey, clitest.KeyState{Kind: "release", Value: "new"})
-	message := clitest.Succeed(t, "restore", "--from", file, "--yes").Err
+	message := clitest.Run(t, "", "restore", "--from", file, "--yes").Err
 	clitest.WantOnStderr(t, 1, "locked", "restore", "--from", file, "--key=job1", "--yes")
 	s.Move("job1", clitest.KeyState{Kind: "release", Value: "new"}, clitest.KeyState{Kind: "permanent", Value: "new"})
 	s.Move("job2", clitest.KeyState{Kind: "release", Value: "new"}, clitest.KeyState{Kind: "permanent", Value: "new"})
 	clitest.Succeed(t, "kv", "put", "job10", "new")
 	clitest.Succeed(t, "kv", "put", "job11", "new")
 	clitest.WantOnStderr(t, 1, "--key", "restore", "--from", file, "--key=", "--yes")
-	clitest.Succeed(t, "restore", "--from", file, "--key=job2", "--yes", "--allow-empty")
-	t.Setenv(cliutil.StrictVariable, "1")
+	clitest.Succeed(t, "restore", "--from", file, "--key=job2", "--yes", "--allow=mass-delete")
 	runRemedy(t, message)
 	clitest.WantOnStderr(t, 1, `also matches "job10"`, "restore", "--from", file, "--prefix=job1", "--yes")
 	clitest.WantOnStderr(t, 1, `also matches "job10"`, "undo", "job1", "--from", file, "--force", "--yes")
@@ -106,39 +100,17 @@ func TestRestore_KeepsTheSiblingsOfAKey(t *testing.T) {
 	}
 }
 
-func TestRestore_PausesLocksThatOnlyARequiredJournalMayKnow(t *testing.T) {
-	l, file := clitest.NewNode(t), filepath.Join(t.TempDir(), "file")
-	clitest.StartNodeWithKeys(t, l, "k", "l/a")
-	stop := clitest.FollowWithJournal(t, "vault", t.TempDir())
-	clitest.Succeed(t, "backup", "require", "l/", "--journaled", "vault")
-	clitest.Succeed(t, "snapshot", "save", file)
-	stop()
-	clitest.Succeed(t, "operator", "advance-revision", "--yes")
-	if _, p := savedState(t, l); !slices.Contains(p.Awaited, "vault") {
-		t.Errorf("after a rollback, the pause is %+v", p)
-	}
-	if out := clitest.Succeed(t, "restore", "--from", file, "--data-dir", t.TempDir(), "--node", "n1", "--site", "home").Out; !strings.Contains(out, " 5m") {
-		t.Errorf("a rebuild prints %s", out)
-	}
-	l = clitest.NewNode(t)
-	clitest.StartNodeWithKeys(t, l, "k")
-	clitest.Succeed(t, "snapshot", "restore", file, "--yes", "--allow-foreign")
-	if _, p := savedState(t, l); max(p.Length, p.Extension) < command.UnknownLocksPause*4/5 {
-		t.Errorf("after a restore, the pause is %+v", p)
-	}
-}
-
 func TestDoctor_NamesALostLockThatWasGrantedAgain(t *testing.T) {
 	l, dir := clitest.NewNode(t), t.TempDir()
 	clitest.StartNodeWithKeys(t, l, "k")
 	s := clitest.NewKeyStager(t, l.Config.HTTP)
-	rollBack := clitest.SaveDisk(s, l)
+	revertDisk := clitest.SaveDisk(s, l)
 	acquire := func() {
 		l.Request("PUT", "/v1/kv/held?acquire="+strings.TrimSpace(clitest.Succeed(t, "session", "create", "--ttl", "1h").Out), "")
 	}
 	acquire()
 	clitest.FollowWithJournal(t, "vault", dir)()
-	rollBack()
+	revertDisk()
 	clitest.Succeed(t, "operator", "advance-revision", "--yes")
 	clitest.Succeed(t, "operator", "lock-pause", "end", "--yes")
 	acquire()

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/consistency"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/display"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/review"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/backup/journal"
 	"github.com/holdfast-db/holdfast/feature/recovery/lost"
@@ -40,8 +41,7 @@ type undoFlags struct {
 	timeline    uint64         // the number of its timeline, if isJournal is set
 	superseded  *journal.Point // the selected point of the journal, unless it is the newest
 	source      snapshotFile   // set by withSnapshotFile and withHolders
-	unjournaled bool           // source is a snapshot file of a cluster that required journals
-	lostChanges bool           // changes are selected from a lost timeline
+	pausesLocks bool           // changes are selected from a history whose holders the cluster does not know
 	effects     command.Plan   // those that follow from the source alone
 }
 
@@ -52,7 +52,8 @@ func (f *undoFlags) add(cmd *cobra.Command) {
 	f.when.add(cmd)
 	cmd.Flags().StringVar(&f.files.Location, "from", "", "location of a backup or journal (a directory or s3://bucket/prefix), or a snapshot file")
 	cmd.Flags().Bool("all", false, backupcmd.AllHelp)
-	addAllow(cmd)
+	review.AddFlags(cmd)
+	review.AcceptWith(cmd, "all", command.EffectMassDelete)
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "list every change without applying it")
 	cmd.Flags().BoolVar(&f.yes, "yes", false, "skip the confirmation prompt")
 }
@@ -174,7 +175,7 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 		}
 	}
 	if steps.doubtsResume {
-		if err := backupcmd.Doubt(cmd, problem.New("check the keys with --dry-run, and run the command without --resume", "%s", plan.Warning)); err != nil {
+		if err := cliutil.Doubt(cmd, problem.New("check the keys with --dry-run, and run the command without --resume", "%s", plan.Warning)); err != nil {
 			return err
 		}
 	}
@@ -199,17 +200,13 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 		action = "change " + units.Plural(sum.Changes(), "key")
 	}
 	ctx, err := f.confirm(cmd, effects, action)
-	if err == nil && steps.applies {
-		err = pauseForeignLocks(cmd, c, f.source, prefix, plan)
+	if err == nil && plan.PausesLocks { // The node pauses them.
+		_, err = noteSourceLocks(cmd, c, f.source, prefix)
+	} else if err == nil && f.pausesLocks { // A lock need not have changed its key's value.
+		err = f.pauseSourceLocks(cmd, c, prefix)
 	}
 	if err != nil {
 		return err
-	}
-
-	if plan.Lost || f.lostChanges { // a lost lock need not have changed its key's value
-		if err := pauseLostLocks(cmd, c, f.source, prefix, f.dryRun); err != nil {
-			return err
-		}
 	}
 
 	if steps.applies {
@@ -355,7 +352,7 @@ func (f *undoFlags) showPlan(cmd *cobra.Command, c *client.Client, prefix string
 		}
 
 		if sum.Ephemeral > 0 {
-			fmt.Fprintln(cmd.ErrOrStderr(), "note:", display.Ephemeral(sum.Ephemeral))
+			cmd.PrintErrln("note:", display.Ephemeral(sum.Ephemeral))
 		}
 		preview.plan, preview.sum = plan, sum
 		if err != nil || f.conn.JSON {
@@ -420,7 +417,10 @@ func (f *undoFlags) applyPlan(
 		return sum, problem.New(f.howToContinue(cmd, c, prefix, plan, err), "%s: %w", state, err)
 	}
 
-	if err == nil || (cliutil.ExitStatus(err) != cliutil.ExitUnavailable && !started) {
+	if !consistency.Failed(err) {
+		return sum, nil
+	}
+	if cliutil.ExitStatus(err) != cliutil.ExitUnavailable && !started {
 		return sum, err
 	}
 	state := "the undo was interrupted, and may be partly done"
@@ -433,9 +433,6 @@ func (f *undoFlags) applyPlan(
 // withEarlierAttempts adds the changes of earlier attempts to the summary of an attempt, which has
 // skipped those keys. Changes whose summary was lost with the connection remain counted as skipped.
 func withEarlierAttempts(sum, earlier command.UndoSummary) command.UndoSummary {
-	if sum.Skipped == 0 && sum.Changes() > 0 { // An older node counts the keys again.
-		return sum
-	}
 	sum.Created, sum.Reverted, sum.Deleted = sum.Created+earlier.Created, sum.Reverted+earlier.Reverted, sum.Deleted+earlier.Deleted
 	sum.Transactions, sum.Index = sum.Transactions+earlier.Transactions, max(sum.Index, earlier.Index)
 	sum.Skipped -= min(sum.Skipped, earlier.Changes())

@@ -81,6 +81,6 @@ func TestUndo_GuardsRecreatingKeysAfterItsPlanIsCompacted(t *testing.T) {
 		}
 		return true
 	})
-	clitest.WantGuarded(t, "undo a/ --rev=1 --resume=9 --yes", "deleted after the plan")
+	clitest.WantLine(t, "undo a/ --rev=1 --resume=9 --yes", 1, "deleted after the plan")
 	clitest.WantNoWarning(t, "undo a/ --rev=1 --yes")
 }

@@ -76,16 +76,16 @@ func printSelection(cmd *cobra.Command, p command.UndoPlan) {
 	if p.Selection.Author != "" {
 		by = fmt.Sprintf(" by %q", p.Selection.Author)
 	}
-	fmt.Fprintf(cmd.ErrOrStderr(), "undoing the changes%s in revisions %d to %d, from %s\n", by, p.Selection.First, p.Selection.Last, p.Source)
+	cmd.PrintErrf("undoing the changes%s in revisions %d to %d, from %s\n", by, p.Selection.First, p.Selection.Last, p.Source)
 	unbounded := len(cliutil.GivenFlags(cmd, "at", "to", "rev", "change", "first-rev", "since")) == 0
 	if unbounded {
 		cliutil.Warner(cmd)("the range has no start, so this selects all of the author's changes, not only the latest; --since or --first-rev sets a start")
 	}
 	if unbounded && p.Source == command.SourceHistory && p.Selection.First > 2 {
-		fmt.Fprintln(cmd.ErrOrStderr(), "note: older history has been compacted; to select earlier changes from the backup, add --since or --first-rev")
+		cmd.PrintErrln("note: older history has been compacted; to select earlier changes from the backup, add --since or --first-rev")
 	}
 	if len(p.To.Also) > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "the leader's clock also passed the start time after revisions %v; use --first-rev to choose\n", p.To.Also)
+		cmd.PrintErrf("the leader's clock also passed the start time after revisions %v; use --first-rev to choose\n", p.To.Also)
 	}
 }
 
@@ -107,7 +107,7 @@ func (f *undoFlags) undoFromJournal(cmd *cobra.Command, c *client.Client, prefix
 	upload := client.UndoOptions{Author: o.Author, Force: o.Force, Index: o.Index, WaitFor: o.WaitFor, FirstRevision: start.Revision + 1, LastRevision: last}
 	return withScratchFile(func(w io.Writer) error {
 		if cmp.Or(o.Change, o.LastRevision) == 0 && last == start.Span.Last.Revision {
-			fmt.Fprintf(cmd.ErrOrStderr(), "the %s ends at revision %d of %s; later changes are not selected\n",
+			cmd.PrintErrf("the %s ends at revision %d of %s; later changes are not selected\n",
 				r.Source(), last, display.ZonedTime(start.Span.Last.Time))
 			lost.WarnIfEndUnknown(cmd.ErrOrStderr(), r)
 		}
@@ -121,7 +121,7 @@ func (f *undoFlags) undoFromJournal(cmd *cobra.Command, c *client.Client, prefix
 // withHolders calls use with f.source set to the end of a span that is not in the cluster's history. A list
 // of changes shows no locks, so the node cannot protect their holders by itself.
 func (f *undoFlags) withHolders(cmd *cobra.Command, c *client.Client, r *journal.Reader, prefix string, span *journal.Span, use func() error) error {
-	ctx, end := cmd.Context(), journal.Point{Found: command.Found{Moment: span.Last}, Span: span}
+	ctx, end := cmd.Context(), journal.Point{Moment: span.Last, Span: span}
 	if own, _ := lost.BaseHeader(ctx, c, command.BaseRequest{Revision: end.Revision}); own.Lineage == end.Lineage {
 		return use()
 	}
@@ -137,7 +137,7 @@ func (f *undoFlags) withHolders(cmd *cobra.Command, c *client.Client, r *journal
 		if unread == nil {
 			var plan command.UndoPlan
 			plan, _, unread = c.Undo(ctx, prefix, client.UndoOptions{Archive: file, DryRun: true})
-			f.source, f.lostChanges = snapshotFile{info, file}, plan.Lost
+			f.source, f.pausesLocks = snapshotFile{info, file}, plan.PausesLocks
 		}
 		if unread != nil && !cliutil.IsUnreadable(unread) {
 			f.addEffect(command.EffectMismatch, "the locks that are held in --from cannot be read, so they are not paused: "+unread.Error())
@@ -201,7 +201,7 @@ func findRange(ctx context.Context, r *journal.Reader, o client.UndoOptions) (st
 	case !since.IsZero():
 		start, err = r.AtTime(ctx, since)
 	default:
-		start = journal.Point{Found: command.Found{Moment: end.Span.First()}, Span: end.Span}
+		start = journal.Point{Moment: end.Span.First(), Span: end.Span}
 	}
 	switch {
 	case err != nil:
@@ -252,9 +252,9 @@ func (f *pointInTimeFlags) given() bool { return f.text != "" || f.revision > 0 
 
 // printPointInTime prints the revision and time that were selected, and their source.
 func printPointInTime(cmd *cobra.Command, found command.Found, source string) {
-	fmt.Fprintf(cmd.ErrOrStderr(), "using revision %d of %s, from %s\n", found.Revision, display.ZonedTime(found.Time), source)
+	cmd.PrintErrf("using revision %d of %s, from %s\n", found.Revision, display.ZonedTime(found.Time), source)
 	if len(found.Also) > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "the leader's clock also passed that time after revisions %v; use --rev to choose one\n", found.Also)
+		cmd.PrintErrf("the leader's clock also passed that time after revisions %v; use --rev to choose one\n", found.Also)
 	}
 }
 

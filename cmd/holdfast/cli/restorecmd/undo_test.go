@@ -3,29 +3,12 @@ package restorecmd
 import (
 	"io"
 	"net/http"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 )
-
-func TestUndo_SelectionIsRejectedByAnOldNode(t *testing.T) {
-	clitest.NewStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
-		if q := r.URL.Query(); q.Has("at") || q.Has("rev") || q.Has("change") {
-			t.Errorf("an old node would undo everybody's changes for %s", r.URL)
-		}
-		http.Error(w, `{"error":"bad_request","message":"Give one of at, rev and change"}`, http.StatusBadRequest)
-		return true
-	})
-	for _, flags := range []string{"--author=x", "--author=x --rev=3", "--author=x --change=3", "--author=x --to=2020-01-01T00:00:00Z", "--rev=3 --last-rev=5"} {
-		r := clitest.Run(t, "", slices.Concat([]string{"undo", "a/", "--yes"}, strings.Fields(flags))...)
-		if r.Status != 1 || !strings.Contains(r.Err, "too old to select changes") {
-			t.Errorf("%s: %+v", flags, r)
-		}
-	}
-}
 
 func TestUndo_AdvisesResumeOnlyIfItCanWork(t *testing.T) {
 	for name, test := range map[string]struct {

@@ -7,15 +7,11 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Released maps each released flag of a command to the kinds that it accepts, which may be none. Strict mode refuses
-// only the kinds in this map, because it must not stop a script that a release let pass. The empty name lists the kinds
-// that strict mode refused without offering a flag.
-type Released map[string]command.EffectKinds
-
 // allowValue is the value of --allow.
 type allowValue struct {
-	kinds    command.EffectKinds
-	released Released
+	kinds command.EffectKinds
+	// byFlag has the kinds that other flags of the command accept.
+	byFlag map[string]command.EffectKinds
 }
 
 // Set implements pflag.Value.
@@ -31,48 +27,27 @@ func (v *allowValue) String() string { return v.kinds.String() }
 // Type implements pflag.Value.
 func (*allowValue) Type() string { return "kinds" }
 
-// AddFlags gives cmd the flag --allow, and as hidden aliases those released flags that it does not have yet.
-// Call it after the command's own flags are defined. Several calls add up.
-func AddFlags(cmd *cobra.Command, released Released) {
-	fs := cmd.Flags()
-	if fs.Lookup("allow") == nil {
-		fs.Var(&allowValue{released: Released{}}, "allow", "kinds of effects to accept, such as expose,withdraw")
-		fs.Lookup("allow").DefValue = ""
-	}
-	all := allowOf(cmd).released
-	for name, kinds := range released {
-		all[name] = all[name].With(kinds...)
-		if name != "" && fs.Lookup(name) == nil {
-			fs.Bool(name, false, "alias of --allow "+kinds.String())
-			fs.Lookup(name).Hidden = true
-		}
-	}
+// AddFlags gives cmd the flag --allow.
+func AddFlags(cmd *cobra.Command) {
+	cmd.Flags().Var(&allowValue{byFlag: map[string]command.EffectKinds{}}, "allow", "kinds of effects to accept, such as expose,withdraw")
+	cmd.Flags().Lookup("allow").DefValue = ""
+}
+
+// AcceptWith makes a boolean flag of cmd, such as --force, also accept the given kinds. Call AddFlags first.
+func AcceptWith(cmd *cobra.Command, flag string, kinds ...command.EffectKind) {
+	allowOf(cmd).byFlag[flag] = kinds
 }
 
 func allowOf(cmd *cobra.Command) *allowValue { return cmd.Flags().Lookup("allow").Value.(*allowValue) }
 
-// Allowed returns the kinds that the flags of cmd accept. Scripts pass --yes everywhere, so it accepts none.
+// Allowed returns the kinds that the flags of cmd accept. Scripts pass --yes everywhere, so no command lists it with a kind.
 func Allowed(cmd *cobra.Command) command.EffectKinds {
 	v := allowOf(cmd)
 	allowed := v.kinds
-	for name, kinds := range v.released {
-		if name != "yes" && cliutil.AllSet(cmd, name) {
+	for name, kinds := range v.byFlag {
+		if cliutil.AllSet(cmd, name) {
 			allowed = allowed.With(kinds...)
 		}
 	}
 	return allowed
-}
-
-// refusedIfStrict reports whether a release refused effects of this kind in strict mode.
-func refusedIfStrict(cmd *cobra.Command, kind command.EffectKind) bool {
-	released := allowOf(cmd).released
-	if released["yes"].Has(kind) && cliutil.AllSet(cmd, "yes") {
-		return false
-	}
-	for _, kinds := range released {
-		if kinds.Has(kind) {
-			return true
-		}
-	}
-	return false
 }

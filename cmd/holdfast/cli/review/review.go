@@ -3,7 +3,6 @@ package review
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -28,7 +27,7 @@ func Run(cmd *cobra.Command, action string, change func(context.Context) error) 
 	return change(ctx)
 }
 
-// Confirm shows the effects that the flags do not accept. It asks on a terminal, and otherwise warns or refuses. A dry run
+// Confirm shows the effects that the flags do not accept. It asks on a terminal, and otherwise refuses. A dry run
 // only shows them. The returned context tells the server which effects were accepted.
 //
 // An action, such as "delete the role x", needs --yes or an answer even without effects. It may be empty.
@@ -37,7 +36,7 @@ func Confirm(cmd *cobra.Command, plan command.Plan, action string) (context.Cont
 		cliutil.Warner(cmd)("could not check all effects: " + plan.Unchecked)
 	}
 	for _, note := range plan.Notes {
-		fmt.Fprintln(cmd.ErrOrStderr(), "note:", cliutil.Printable(note))
+		cmd.PrintErrln("note:", cliutil.Printable(note))
 	}
 	allowed := Allowed(cmd)
 	open := plan
@@ -45,24 +44,18 @@ func Confirm(cmd *cobra.Command, plan command.Plan, action string) (context.Cont
 	if err := decide(cmd, open, action); err != nil {
 		return nil, err
 	}
-	if plan.Enforced || slices.ContainsFunc(plan.Effects, func(e command.Effect) bool { return e.Required }) {
-		return client.AllowEffects(cmd.Context(), allowed.With(plan.Kinds()...)...), nil
-	}
-	return cmd.Context(), nil
+	return client.AllowEffects(cmd.Context(), allowed.With(plan.Kinds()...)...), nil
 }
 
 // decide returns nil if the command may continue despite the effects of open.
 func decide(cmd *cobra.Command, open command.Plan, action string) error {
 	needsYes := action != "" && !cliutil.AllSet(cmd, "yes")
-	refused := slices.ContainsFunc(open.Effects, func(e command.Effect) bool {
-		return open.Enforced || e.Required || (cliutil.Strict() && refusedIfStrict(cmd, e.Kind))
-	})
 	switch {
 	case cliutil.AllSet(cmd, "dry-run"):
-		show(cmd, "effect: ", open)
+		show(cmd, open)
 		return nil
 	case len(open.Effects) > 0 && cliutil.Attended(cmd):
-		show(cmd, "effect: ", open)
+		show(cmd, open)
 		if action == "" {
 			action = "continue"
 		}
@@ -70,16 +63,15 @@ func decide(cmd *cobra.Command, open command.Plan, action string) error {
 			return &cliutil.Refusal{Command: commandLine(cmd, open, false)}
 		}
 		return nil
-	case refused:
+	case len(open.Effects) > 0:
 		return &cliutil.Refusal{Effects: open.Effects, Command: commandLine(cmd, open, needsYes)}
 	}
-	show(cmd, "warning: ", open)
 	return cliutil.Confirm(cmd, !needsYes, action)
 }
 
-func show(cmd *cobra.Command, label string, plan command.Plan) {
+func show(cmd *cobra.Command, plan command.Plan) {
 	for _, e := range plan.Effects {
-		fmt.Fprintln(cmd.ErrOrStderr(), label+cliutil.Printable(e.String()))
+		cmd.PrintErrln("effect:", cliutil.Printable(e.String()))
 	}
 }
 
@@ -95,12 +87,4 @@ func commandLine(cmd *cobra.Command, plan command.Plan, needsYes bool) string {
 		end = len(words)
 	}
 	return "holdfast " + strings.Join(slices.Insert(words, end, flags...), " ")
-}
-
-// IsEnforced reports whether the cluster is known to enforce safeguards, for a command whose effects are all local.
-func IsEnforced(ctx context.Context, c *client.Client) bool {
-	ctx, cancel := context.WithTimeout(ctx, cliutil.LookupTimeout)
-	defer cancel()
-	plan, _ := c.PlanKeys(ctx, command.BulkChange{})
-	return plan.Enforced
 }

@@ -31,7 +31,9 @@ func servePlan(t *testing.T, plan *command.Plan) *atomic.Int32 {
 		case isPlan:
 			_ = json.NewEncoder(w).Encode(plan)
 		case r.Method == http.MethodDelete:
-			deletes.Add(1)
+			if r.URL.Query().Has("allow") { // Without it, Consul's routes would not check the effects again.
+				deletes.Add(1)
+			}
 			_, _ = io.WriteString(w, "true")
 		default:
 			w.WriteHeader(http.StatusForbidden)
@@ -43,29 +45,26 @@ func servePlan(t *testing.T, plan *command.Plan) *atomic.Int32 {
 }
 
 func TestConfirm_DecidesForAScript(t *testing.T) {
-	advisory, enforced := &command.Plan{Effects: twoEffects}, &command.Plan{Effects: twoEffects, Enforced: true}
+	plan := &command.Plan{Effects: twoEffects}
 	for name, c := range map[string]struct {
-		plan          *command.Plan
-		strict, flags string
-		status        int
-		text          string
+		plan   *command.Plan
+		flags  string
+		status int
+		text   string
 	}{
-		"default":         {advisory, "", "", 0, "warning: break-lock"},
-		"strict":          {advisory, "1", "", 1, "--allow break-lock,mass-delete"},
-		"unreleased kind": {&command.Plan{Effects: []command.Effect{{Kind: command.EffectWithdraw}}}, "1", "", 0, "warning: withdraw"},
-		"required":        {&command.Plan{Effects: []command.Effect{{Kind: command.EffectWithdraw, Required: true}}}, "", "", 1, "--allow withdraw"},
-		"enforced":        {enforced, "", "", 1, "effect: mass-delete"},
-		"partly allowed":  {enforced, "", "--allow mass-delete", 1, "!effect: mass-delete"},
-		"allowed":         {enforced, "1", "--allow mass-delete --allow break-lock", 0, "!warning"},
-		"aliases":         {enforced, "1", "--all --force", 0, "!warning"},
-		"unknown kind":    {advisory, "", "--allow everything", 1, "mass-delete"},
-		"json":            {enforced, "", "--json", 1, `"Kind":"break-lock"`},
-		"older server":    {nil, "1", "", 0, "could not check"},
+		"no effects":     {&command.Plan{}, "", 0, "!warning"},
+		"effects":        {plan, "", 1, "--allow break-lock,mass-delete"},
+		"yes":            {plan, "--yes", 1, "effect: mass-delete"},
+		"partly allowed": {plan, "--allow mass-delete", 1, "!effect: mass-delete"},
+		"allowed":        {plan, "--allow mass-delete --allow break-lock", 0, "!warning"},
+		"with --all":     {plan, "--all --allow break-lock", 0, "!warning"},
+		"unknown kind":   {plan, "--allow everything", 1, "mass-delete"},
+		"json":           {plan, "--json", 1, `"Kind":"break-lock"`},
+		"no dry run":     {nil, "", 0, "could not check"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			deletes := servePlan(t, c.plan)
-			t.Setenv(cliutil.StrictVariable, c.strict)
-			clitest.WantParts(t, clitest.Run(t, "", strings.Fields("kv delete --recurse --yes app "+c.flags)...), c.status, c.text)
+			clitest.WantParts(t, clitest.Run(t, "", strings.Fields("kv delete --recurse app "+c.flags)...), c.status, c.text)
 			if got := int(deletes.Load()); got != 1-c.status {
 				t.Errorf("sent %d deletes", got)
 			}
@@ -74,8 +73,7 @@ func TestConfirm_DecidesForAScript(t *testing.T) {
 }
 
 func TestConfirm_PrintsACommandLineThatWorks(t *testing.T) {
-	servePlan(t, &command.Plan{Effects: twoEffects, Enforced: true})
-	t.Setenv(cliutil.StrictVariable, "1")
+	servePlan(t, &command.Plan{Effects: twoEffects})
 	const prefix = "-it's  $a; b"
 	_, line, _ := strings.Cut(clitest.Run(t, "", "kv", "delete", "--recurse", "--reason", "", "--", prefix).Err, "run: holdfast ")
 	words, err := exec.Command("sh", "-c", `printf '%s\n' `+line).Output()

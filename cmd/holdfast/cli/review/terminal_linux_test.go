@@ -37,7 +37,7 @@ func runOnTerminal(t *testing.T, line, typed string) string {
 
 func TestConfirm_AsksOnceOnATerminal(t *testing.T) {
 	for typed, want := range map[string]int32{"y\ny\n": 1, "n\ny\n": 0} {
-		deletes := servePlan(t, &command.Plan{Effects: twoEffects, Enforced: true})
+		deletes := servePlan(t, &command.Plan{Effects: twoEffects})
 		shown := runOnTerminal(t, "kv delete --recurse app", typed)
 		if deletes.Load() != want || strings.Count(shown, "[y/N]") != 1 || strings.Count(shown, "effect: ") != 2 {
 			t.Errorf("%d deletes after %q", deletes.Load(), shown)

@@ -31,8 +31,8 @@ func followCommand(id string) string {
 
 // isTemporary reports whether err may end by itself, as it does after a failover.
 func isTemporary(err error) bool {
-	if errors.As(err, new(*client.UnreachableError)) {
-		return true
+	if e, ok := errors.AsType[*client.UnreachableError](err); ok {
+		return !e.Misconfigured()
 	}
 	if e, ok := errors.AsType[*client.Error](err); ok && e.Code == "" { // from a proxy
 		return e.Status >= http.StatusInternalServerError || e.Status == http.StatusTooManyRequests
@@ -98,7 +98,7 @@ func follow(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, r command.
 		}
 		if !approved {
 			if line := p.next(r, time.Now()); line != "" && !conn.JSON {
-				fmt.Fprintln(cmd.ErrOrStderr(), line)
+				cmd.PrintErrln(line)
 			}
 		}
 

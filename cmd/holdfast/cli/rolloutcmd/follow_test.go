@@ -1,11 +1,22 @@
 package rolloutcmd
 
 import (
+	"crypto/tls"
+	"syscall"
 	"testing"
 	"time"
 
+	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 )
+
+func TestIsTemporary_TellsAnOutageFromAnUntrustedCertificate(t *testing.T) {
+	for cause, want := range map[error]bool{syscall.ECONNREFUSED: true, &tls.CertificateVerificationError{}: false} {
+		if got := isTemporary(&client.UnreachableError{Tries: []client.Try{{Err: cause}}}); got != want {
+			t.Errorf("%T: got %t", cause, got)
+		}
+	}
+}
 
 func TestProgress_PrintsOnlyNews(t *testing.T) {
 	var p progress

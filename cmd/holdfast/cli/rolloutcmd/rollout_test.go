@@ -67,7 +67,7 @@ func serve(t *testing.T, responses ...any) <-chan command.RolloutSpec {
 }
 
 func rollout(state command.RolloutState) command.Rollout {
-	return command.Rollout{RolloutSpec: command.RolloutSpec{ID: "r1", From: "release/", To: "shops/{site}/", Sites: []string{"shop-*"}}, State: state, Wave: 1}
+	return command.Rollout{ID: "r1", From: "release/", To: "shops/{site}/", Sites: []string{"shop-*"}, State: state, Wave: 1}
 }
 
 func TestRollout_SucceedsOnlyWithTheResultThatWasAskedFor(t *testing.T) {
@@ -179,7 +179,6 @@ func TestRollout_SummarizesAThousandSites(t *testing.T) {
 }
 
 func TestStart_ObjectsToDiscardingASitesOwnKeys(t *testing.T) {
-	t.Setenv("HOLDFAST_STRICT", "1")
 	r := rollout(command.RolloutComplete)
 	r.Discards = "shops/shop-1/own"
 	specs := serve(t, r)

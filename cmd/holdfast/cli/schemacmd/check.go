@@ -117,7 +117,7 @@ func (r *report) print(cmd *cobra.Command, conn *cliutil.Conn, heading string) e
 		}
 	}
 	if r.Invalid > maxListed {
-		cliutil.Warner(cmd)(fmt.Sprintf("only the first %d invalid keys are listed", maxListed))
+		cliutil.Warnf(cmd, "only the first %d invalid keys are listed", maxListed)
 	}
 	if r.Partial {
 		cliutil.Warner(cmd)("the token may not read all keys under the prefix, and hidden keys were not checked")

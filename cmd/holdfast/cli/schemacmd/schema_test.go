@@ -8,7 +8,7 @@ import (
 )
 
 func TestSet_ReportsViolatorsAndChangesOnlyNamedRules(t *testing.T) {
-	clitest.StartStrictWithACLs(t)
+	clitest.StartInDirWithACLs(t)
 	clitest.SucceedLines(t, "kv put c/old {", `kv put c/good {"n":1}`)
 	clitest.WantLine(t, "schema set c/ --format xml", 1, "json, yaml")
 	clitest.WantLine(t, "schema set c/ --format json --dry-run", 1, `"c/old" at line 1`)
@@ -28,7 +28,7 @@ func TestSet_ReportsViolatorsAndChangesOnlyNamedRules(t *testing.T) {
 }
 
 func TestSet_ObjectsToMistakes(t *testing.T) {
-	clitest.StartStrictWithACLs(t)
+	clitest.StartInDirWithACLs(t)
 	clitest.SucceedLines(t, "kv put c/a.json 1")
 	const set = "schema set c/ --format int --json-schema s"
 	for _, tt := range []struct{ line, schema, want string }{
@@ -49,5 +49,5 @@ func TestSet_ObjectsToMistakes(t *testing.T) {
 	clitest.EditFile(t, "s", `{"items":{"requried":["a"]},"anyOf":[{"format":"ip4"}]}`)
 	clitest.WantLine(t, set, 0, "/items/requried").WantResult(t, 0, "ip4")
 	clitest.EditFile(t, "s", `{"x-a":{"b":1},"markdownDescription":"","enum":[11.0],"properties":{"format":{"default":{"c":1}}}}`)
-	clitest.SucceedLines(t, set, set+" --match *.json", set+" --match *.n --allow-unmatched")
+	clitest.SucceedLines(t, set, set+" --match *.json", set+" --match *.n")
 }

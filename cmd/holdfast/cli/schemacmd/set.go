@@ -41,7 +41,6 @@ Only holdfast kv load and holdfast schema check apply such a schema.`,
 	cmd.Flags().String("format", "", "format of the values: json, yaml, toml or int; or document, for the keys of kv load as a whole")
 	cmd.Flags().String("json-schema", "", "`file` with a JSON Schema that the values must satisfy, or - for standard input")
 	cmd.Flags().String("key-pattern", "", "regular expression that must match the whole rest of each key after PREFIX")
-	cliutil.IgnoreFlags(cmd, "allow-unknown", "allow-unmatched")
 	dryRun := cmd.Flags().Bool("dry-run", false, "check the existing keys without setting the schema")
 
 	return withSchema(cmd, func(conn *cliutil.Conn, c *client.Client, s command.Schema) error {
@@ -128,7 +127,7 @@ func readJSONSchema(cmd *cobra.Command, path string) ([]byte, error) {
 	}
 	places, _ := valueschema.Unenforced(text) // the node reports a schema that does not compile
 	for _, reason := range slices.Sorted(maps.Keys(places)) {
-		cliutil.Warner(cmd)(fmt.Sprintf("the JSON Schema is not enforced at %s: %s", cliutil.Some(places[reason], cliutil.NamesShown), reason))
+		cliutil.Warnf(cmd, "the JSON Schema is not enforced at %s: %s", cliutil.Some(places[reason], cliutil.NamesShown), reason)
 	}
 	return text, nil
 }
@@ -159,7 +158,7 @@ func warnAboutMirrors(cmd *cobra.Command, c *client.Client, s command.Schema) {
 	fixed, _, _ := strings.Cut(s.Prefix, command.SitePlaceholder)
 	for _, m := range mirrors {
 		if m.Overlaps(command.Scope{Prefix: fixed}) {
-			cliutil.Warner(cmd)(fmt.Sprintf("the keys that the mirror %s writes under %q are not validated; set the schema at its source", m.ID, m.Prefix))
+			cliutil.Warnf(cmd, "the keys that the mirror %s writes under %q are not validated; set the schema at its source", m.ID, m.Prefix)
 		}
 	}
 }

@@ -26,7 +26,7 @@ func fetchConditions(cmd *cobra.Command, c *client.Client, own command.ReplicaSt
 	if err == nil {
 		return list.Conditions
 	}
-	if !cliutil.IsUnknownRoute(err) && !errors.Is(err, command.ErrForbidden) {
+	if !errors.Is(err, command.ErrForbidden) {
 		cliutil.Warner(cmd)(cliutil.Plain(fmt.Sprintf("cannot list the cluster's problems: %v", err)))
 	}
 	return ownConditions(self.Node, self.Site, own)
@@ -60,7 +60,7 @@ func bestInformed(cmd *cobra.Command, conn cliutil.Conn, c *client.Client) *clie
 			break
 		}
 		if hearsLeader(ctx, other) {
-			cliutil.Warner(cmd)(fmt.Sprintf("the first node that responds has no report from a leader, so the cluster's state is from %s", address))
+			cliutil.Warnf(cmd, "the first node that responds has no report from a leader, so the cluster's state is from %s", address)
 			return other
 		}
 		other.Close()

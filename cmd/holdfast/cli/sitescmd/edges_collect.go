@@ -55,16 +55,16 @@ With ACLs, the token needs acl write permission, as for a snapshot.`,
 				return fmt.Errorf("%s has sent the invalid file name %q", edge, file.Name)
 			}
 			path := filepath.Join(dir, edge+"."+file.Name) // several edges may have a file of that name
-			if err := cliutil.CheckOutsideDataDir(cmd, path); err != nil {
+			if err := cliutil.CheckOutsideDataDir(path); err != nil {
 				return err
 			}
 
 			if err := fetchSetAside(ctx, c, edge, file, path); err != nil {
 				return fmt.Errorf("fetch %s: %w", file.Name, err)
 			}
-			fmt.Fprintln(cmd.ErrOrStderr(), "saved", path)
+			cmd.PrintErrln("saved", path)
 			if filepath.Ext(path) == datadir.KeptSuffix {
-				fmt.Fprintf(cmd.ErrOrStderr(), "warning: the changes that %s has set aside may be incomplete, because its replica was corrupt; search %s for the values that you miss\n",
+				cmd.PrintErrf("warning: the changes that %s has set aside may be incomplete, because its replica was corrupt; search %s for the values that you miss\n",
 					edge, path)
 			}
 			saved = append(saved, path)

@@ -28,7 +28,7 @@ func TestEdgesCollect_DeletesOnlyAFileThatItHasSaved(t *testing.T) {
 		t.Cleanup(server.Close)
 		for _, remove := range []bool{false, true} {
 			dir := t.TempDir()
-			r := clitest.Run(t, "", "edges", "collect", "till", dir, "--delete="+strconv.FormatBool(remove), "--http-addr", server.URL)
+			r := clitest.Run(t, "", "nodes", "collect", "till", dir, "--delete="+strconv.FormatBool(remove), "--http-addr", server.URL)
 			got, _ := os.ReadFile(filepath.Join(dir, "till.a"))
 			if (r.Status == 0) != valid || (string(got) == data) != valid || deleted.Load() != (valid && remove) {
 				t.Errorf("%+v: saved %q, deleted %v: %+v", file, got, deleted.Load(), r)
@@ -50,7 +50,7 @@ func TestEdgesCollect_KeepsADifferentFileAndReportsCorruption(t *testing.T) {
 		if err := os.WriteFile(path, []byte(local), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		r := clitest.Run(t, "", "edges", "collect", "till", filepath.Dir(path), "--delete", "--http-addr", server.URL)
+		r := clitest.Run(t, "", "nodes", "collect", "till", filepath.Dir(path), "--delete", "--http-addr", server.URL)
 		got, _ := os.ReadFile(path)
 		if string(got) != local || (r.Status == 0) != same || deleted.Load() != same || strings.Contains(r.Err, "incomplete") != same {
 			t.Errorf("%q became %q, deleted %v: %+v", local, got, deleted.Load(), r)

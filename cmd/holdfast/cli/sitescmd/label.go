@@ -62,7 +62,7 @@ changed only through a member at the home site.`,
 				return err
 			}
 
-			ctx, err := reviewLabels(cmd, c, known, sites, &change)
+			ctx, err := reviewLabels(cmd, c, known, sites, change)
 			if err != nil {
 				return err
 			}
@@ -74,8 +74,7 @@ changed only through a member at the home site.`,
 	conn.AddReason(cmd)
 	cmd.Flags().StringSliceVar(&change.Remove, "remove", nil, "`key` of a label to remove (repeatable)")
 	cmd.Flags().Bool("yes", false, cliutil.YesHelp)
-	addAllow(cmd)
-	review.AddFlags(cmd, review.Released{"allow-token-loss": {command.EffectLockOut}})
+	review.AddFlags(cmd)
 	return cmd
 }
 
@@ -111,7 +110,7 @@ func selectSites(cmd *cobra.Command, sites []command.Site, list string) (names [
 		case len(names) > found:
 		case siterules.IsSiteName(selector):
 			names = append(names, selector)
-			fmt.Fprintf(cmd.ErrOrStderr(), "note: no site is named %s; the labels will apply when such a site joins\n", selector)
+			cmd.PrintErrf("note: no site is named %s; the labels will apply when such a site joins\n", selector)
 		default:
 			return nil, problem.New("holdfast nodes --all lists the sites and their labels", "no site matches %q", selector)
 		}
@@ -119,15 +118,11 @@ func selectSites(cmd *cobra.Command, sites []command.Site, list string) (names [
 	return slices.Compact(slices.Sorted(slices.Values(names))), nil
 }
 
-// reviewLabels confirms the effects of a change on all selected sites at once. It also sets the fields with which
-// an older node accepts the kinds in --allow.
-func reviewLabels(cmd *cobra.Command, c *client.Client, known []command.Site, selected []string, change *command.LabelChange) (context.Context, error) {
-	allowed := review.Allowed(cmd)
-	change.AllowWider, change.AllowTokenLoss = allowed.Has(command.EffectExpose), allowed.Has(command.EffectLockOut)
-	change.AllowEmpty = allowed.Has(command.EffectWithdraw)
+// reviewLabels confirms the effects of a change on all selected sites at once.
+func reviewLabels(cmd *cobra.Command, c *client.Client, known []command.Site, selected []string, change command.LabelChange) (context.Context, error) {
 	var plan command.Plan
 	for _, site := range selected {
-		part, err := client.DryRun(cmd.Context(), func(ctx context.Context) error { _, _, err := c.LabelSite(ctx, site, *change); return err })
+		part, err := client.DryRun(cmd.Context(), func(ctx context.Context) error { _, _, err := c.LabelSite(ctx, site, change); return err })
 		if err != nil {
 			return nil, err
 		}
@@ -138,7 +133,7 @@ func reviewLabels(cmd *cobra.Command, c *client.Client, known []command.Site, se
 		return nil, err
 	}
 	action := ""
-	if warnOfOutrankedPolicies(cmd, policies, known, selected, *change) {
+	if warnOfOutrankedPolicies(cmd, policies, known, selected, change) {
 		action = "set the labels although another policy takes precedence"
 	}
 	return review.Confirm(cmd, plan, action)
@@ -170,8 +165,8 @@ func warnOfOutrankedPolicies(cmd *cobra.Command, policies command.SitePolicies, 
 			}
 		}
 		if len(sites) > 0 {
-			cliutil.Warner(cmd)(fmt.Sprintf("the policy %s would not apply to %s, because only one policy applies to a site",
-				p.Site, cliutil.Some(sites, cliutil.SitesShown)))
+			cliutil.Warnf(cmd, "the policy %s would not apply to %s, because only one policy applies to a site",
+				p.Site, cliutil.Some(sites, cliutil.SitesShown))
 		}
 	}
 	return isNew

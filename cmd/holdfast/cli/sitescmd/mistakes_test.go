@@ -18,15 +18,10 @@ func TestSitesSet_NamesTheSitesThatAnotherPolicyKeepsFromTheChange(t *testing.T)
 	run("sites label shop-1 region=north")
 	run("sites label shop-2 region=south")
 	run("sites set shop-* --prefix config/")
-	run("sites set region=north --prefix config/ --prefix north/ --allow-wider")
-	t.Setenv("HOLDFAST_STRICT", "1")
+	run("sites set region=north --prefix config/ --prefix north/ --allow expose")
 	clitest.WantParts(t, run("sites set * --no-keys"), 0, "!warning")
 	clitest.WantParts(t, run("sites set shop-* --prefix config/"), 0, "!warning")
 	clitest.WantParts(t, run("sites set shop-* --read-only"), 0, "shop-1 (policy region=north)")
-	t.Setenv("HOLDFAST_STRICT", "")
-	for range 2 {
-		clitest.WantParts(t, run("sites set shop-* --read-only"), 0, "shop-1 (policy region=north)")
-	}
 	run("sites set region=north --read-only")
 	clitest.WantParts(t, run("sites set shop-* --read-only"), 0, "!warning")
 }
@@ -40,7 +35,7 @@ func TestSitesLabel_ChecksTokens(t *testing.T) {
 	for _, change := range []string{"ring=stable", "--remove ring"} {
 		clitest.WantParts(t, run("sites label shop-1 "+change), 1, "1 token", "--allow lock-out")
 	}
-	clitest.WantParts(t, run("sites label shop-1 ring=stable --allow-token-loss"), 0, "ring=stable")
+	clitest.WantParts(t, run("sites label shop-1 ring=stable --allow lock-out"), 0, "ring=stable")
 }
 
 func TestKVPut_ReportsAwaitedSitesThatDoNotHoldTheKey(t *testing.T) {
@@ -51,16 +46,15 @@ func TestKVPut_ReportsAwaitedSitesThatDoNotHoldTheKey(t *testing.T) {
 			return
 		}
 		w.Header().Set("X-Holdfast-Excluded-Sites", "shop-1")
+		if strings.Contains(r.URL.Path, "confg") {
+			w.Header().Set("X-Holdfast-Await", "undelivered")
+		}
 		fmt.Fprint(w, "true")
 	}))
 	defer node.Close()
 	t.Setenv("HOLDFAST_HTTP_ADDR", node.URL)
-	for strict, fails := range map[string]bool{"": false, "1": true} {
-		t.Setenv("HOLDFAST_STRICT", strict)
-		if r := clitest.Run(t, "", "kv", "put", "confg/a", "1", "--await", "shop-*"); (r.Status != 0) != fails || !strings.Contains(r.Err, "shop-1 hold none") {
-			t.Errorf("strict %q: %+v", strict, r)
-		}
-	}
+	clitest.WantOnStderr(t, 2, "shop-1 hold none", "kv", "put", "confg/a", "1", "--await", "shop-*")
+	clitest.WantNoWarning(t, "kv put shops/shop-2/a 1 --await site:shop-*")
 }
 
 func TestOperatorReadmit_AcceptsSelectors(t *testing.T) {
@@ -102,11 +96,11 @@ func TestSitesSet_GuardsSitesThatHaveNotJoined(t *testing.T) {
 		clitest.WantParts(t, run("set "+args), 1, "--allow expose")
 	}
 	clitest.WantParts(t, run("set frozen=yes --read-only"), 0, "frozen=yes holds only config/, shops/{site}/; read-only")
-	clitest.WantParts(t, run("set frozen=yes --read-only --replace --allow-wider"), 0, "frozen=yes holds all keys; read-only")
+	clitest.WantParts(t, run("set frozen=yes --read-only --replace --allow expose"), 0, "frozen=yes holds all keys; read-only")
 	clitest.WantParts(t, run("set depot-* --prefix config/"), 0, "!warning")
 	clitest.WantParts(t, run("set plant-* --read-only"), 0, "edges hold no keys; read-only")
 	clitest.WantParts(t, run("set plant-1 --no-keys=false"), 1, "--allow expose")
-	clitest.WantParts(t, run("set plant-1 --no-keys=false --allow-wider"), 0, "plant-1 holds all keys; read-only")
+	clitest.WantParts(t, run("set plant-1 --no-keys=false --allow expose"), 0, "plant-1 holds all keys; read-only")
 	run("label shop-1 a=b")
 	clitest.WantParts(t, run("label shop-22 a=b"), 0, "when such a site joins", "!did you mean")
 }

@@ -177,7 +177,7 @@ func (f *nodesFlags) printBehind(cmd *cobra.Command, conn *cliutil.Conn, list *n
 	}
 	goal := strings.Join(goals, " or ")
 	list.Nodes = slices.DeleteFunc(list.Nodes, func(n listedNode) bool {
-		behind := f.behind > 0 && (n.Revision < f.behind || n.State == "diverged")
+		behind := f.behind > 0 && (n.Revision < f.behind || n.State == command.ReplicaDiverged)
 		outdated := f.outdated && (n.Outdated || n.Level == 0)
 		return !behind && !outdated
 	})

@@ -75,12 +75,20 @@ func nodeRows(nodes []listedNode, wide bool) [][]string {
 	return rows
 }
 
+// describeRevision formats a node's revision, which is 0 if it is unknown.
+func describeRevision(revision uint64) string {
+	if revision == 0 {
+		return "unknown"
+	}
+	return fmt.Sprint(revision)
+}
+
 // describeVersion marks the version of a node that needs an upgrade, because the number alone may not show that.
-func describeVersion(version string, level uint32, outdated bool) string {
+func describeVersion(version string, protocol uint32, outdated bool) string {
 	if !outdated {
 		return version
 	}
-	return fmt.Sprintf("%s (outdated, protocol %s)", version, protocolVersion(level))
+	return fmt.Sprintf("%s (outdated, protocol %s)", version, protocolVersion(protocol))
 }
 
 // wideCells returns a cell for each of wideHeadings.

@@ -56,7 +56,7 @@ type listedNode struct {
 }
 
 func (n listedNode) build() nodestatus.Build {
-	return nodestatus.Build{Version: n.Version, Level: n.Level}
+	return nodestatus.Build{Version: n.Version, Protocol: n.Level}
 }
 
 func (n listedNode) isAt(selector string) bool {
@@ -97,7 +97,7 @@ func (f *nodesFlags) survey(cmd *cobra.Command, c *client.Client, withConditions
 	list.addOwnVersion(cmd.Context(), c, meta.Node)
 
 	if f.sites == "" && len(f.roles) == 0 && !f.checks() && !list.Partial {
-		list.EmptySites = fetchLabels(cmd, c, sites)
+		list.EmptySites = fetchLabels(cmd, c)
 		for _, n := range list.Nodes {
 			delete(list.EmptySites, n.Site)
 		}
@@ -120,7 +120,7 @@ func (l *nodeList) warn(format string, args ...any) {
 func (l *nodeList) findLeader(sites []command.Site, own command.ReplicaStatus) string {
 	leader := reportingLeader(sites)
 	switch {
-	case own.Status == "paused":
+	case own.Status == command.ReplicaPaused:
 		l.paused = true
 		l.warn("replication is paused at this node, so it does not know the state of the others; connect to another node, or run holdfast replica resume")
 	case leader == "":
@@ -141,8 +141,8 @@ func reportingLeader(sites []command.Site) string {
 // upstream that is itself cut off, and a node that responds need not be healthy.
 func (l *nodeList) markUnverified() {
 	for i, n := range l.Nodes {
-		if n.State == display.InSync || n.State == "reachable" || (l.paused && n.State == "unreachable") {
-			l.Nodes[i].State = "unknown"
+		if n.State == display.InSync || n.State == "reachable" || (l.paused && n.State == command.ReplicaUnreachable) {
+			l.Nodes[i].State = command.ReplicaUnknown
 		}
 	}
 }
@@ -150,7 +150,7 @@ func (l *nodeList) markUnverified() {
 func (l *nodeList) addMembers(sites []command.Site, leader string, faulty []command.FaultyLink, wide bool) {
 	for _, site := range sites {
 		if leader == "" {
-			markReachability([]listedSite{{Site: site}}, faulty)
+			markReachability(site.Servers, faulty)
 		}
 		for _, s := range site.Servers {
 			n := listedNode{
@@ -161,7 +161,7 @@ func (l *nodeList) addMembers(sites []command.Site, leader string, faulty []comm
 			if !n.Leader {
 				n.Upstream = leader
 			}
-			if n.State == "unknown" && leader != "" {
+			if n.State == command.ReplicaUnknown && leader != "" {
 				n.Problem = cmp.Or(n.Problem, "has not reported to the leader yet")
 			}
 			if wide {
@@ -180,7 +180,7 @@ func memberProblem(s command.Server) string {
 	if s.Disk == command.DiskFull {
 		problems = append(problems, "the disk is full")
 	}
-	if s.Lag.Stalled > 0 || s.State == "catching-up" {
+	if s.Lag.Stalled > 0 || s.State == command.ReplicaCatchingUp {
 		problems = append(problems, "behind by "+describeLag(s.Lag))
 	}
 	return strings.Join(slices.DeleteFunc(problems, func(p string) bool { return p == "" }), "; ")
@@ -199,7 +199,7 @@ func (l *nodeList) addEdges(ctx context.Context, c *client.Client, selectors []s
 		l.Partial = true
 		l.warn("cannot list the edges: %v", err)
 		if self.Edge {
-			l.Nodes = append(l.Nodes, listedNode{Site: self.Site, Name: self.Node, Role: command.RoleEdge, State: "unknown", Staleness: -1})
+			l.Nodes = append(l.Nodes, listedNode{Site: self.Site, Name: self.Node, Role: command.RoleEdge, State: command.ReplicaUnknown, Staleness: -1})
 		}
 		return
 	}
@@ -207,7 +207,7 @@ func (l *nodeList) addEdges(ctx context.Context, c *client.Client, selectors []s
 		l.warn("%s", warning)
 	}
 	for _, site := range edgeSitesOf(list.Edges) {
-		site.walk(func(e command.Edge, _ int) {
+		site.walk(func(e command.Edge) {
 			state := display.State(stateOf(e))
 			if state == display.InSync && e.Problem != "" {
 				state = "faulty"

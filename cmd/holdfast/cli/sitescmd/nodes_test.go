@@ -25,8 +25,9 @@ func serveFleet(t *testing.T, shops int) map[string]any {
 			{Name: "home", Servers: []command.Server{{Name: "n1", Role: "voter", Voter: true, Leader: true, State: "leader", Applied: 9}}},
 			{Name: "east", Servers: []command.Server{{Name: "e1", Role: "learner", State: "learner", Applied: 8}}},
 		},
-		"/v1/edges":    command.Edges{Edges: edges},
-		"/v1/replicas": []command.Replica{{Name: "e1", TransferredEntries: 777}},
+		"/v1/edges":       command.Edges{Edges: edges},
+		"/v1/site-labels": command.SiteLabels{},
+		"/v1/replicas":    []command.Replica{{Name: "e1", TransferredEntries: 777, RemoteAddress: "::1", RemotePort: 9, Log: command.LogPlace{Used: 0.85, ExpiresIn: 60, Warning: true}}},
 	}
 	clitest.NewStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
 		w.Header().Set("X-Holdfast-Node", "e1")
@@ -57,7 +58,7 @@ func TestNodes_ListsAndFiltersAllRoles(t *testing.T) {
 	serveFleet(t, 2)
 	wantNodes(t, "", 0, "home n1 voter (leader) in sync 9", "east e1 learner in sync 8", "s0 edge faulty", "s1 edge in sync", "!warning")
 	wantNodes(t, "--site east,shop-1", 0, "east e1", "s1", "!s0", "!home")
-	wantNodes(t, "--role learner --wide", 0, "LOG USED", "777", "!shop")
+	wantNodes(t, "--role learner --wide", 0, "LOG USED", "[::1]:9 777", "85%, needs a state transfer in 1m0s", "!shop")
 	wantNodes(t, "--role edge --json", 0, `"s1"`, `!"n1"`)
 	wantNodes(t, "--behind 9", 1, "east e1", "!shop")
 	wantNodes(t, "--behind 8", 0, "checked 4 nodes")

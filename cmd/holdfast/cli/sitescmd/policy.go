@@ -5,9 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -19,15 +17,6 @@ import (
 	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
-
-// addAllow adds --allow to a command that changes the keys of sites.
-func addAllow(cmd *cobra.Command) {
-	review.AddFlags(cmd, review.Released{
-		"allow-wider":    {command.EffectExpose},
-		"allow-narrower": {command.EffectWithdraw},
-		"allow-empty":    {command.EffectWithdraw},
-	})
-}
 
 func newSitesSet() *cobra.Command {
 	var (
@@ -56,8 +45,8 @@ One policy applies to each site: the one with its name, or else the one with the
 most labels, then the longest pattern, then the first in alphabetical order.
 A restricted site cannot change settings, tokens, jobs or members.
 
-The command reports the effect "expose" if a site would hold or could change more
-than before, and "withdraw" if edges would stop serving keys.`,
+The command needs --allow expose if a site would hold or could change more than
+the flags name, and --allow withdraw if edges would lose one of their prefixes.`,
 		Example: `  holdfast sites set '*' --no-keys
   holdfast sites set east --read-only
   holdfast sites set 'shop-*' --write-prefix 'shops/{site}/'
@@ -103,8 +92,8 @@ than before, and "withdraw" if edges would stop serving keys.`,
 	cmd.Flags().BoolVar(&policy.NoKeys, "no-keys", false, "give the site's edges no keys; with the pattern *, this covers all edges that have no other policy")
 	cmd.Flags().BoolVar(&replace, "replace", false, "clear the parts of the policy that the other flags do not name")
 	cmd.Flags().BoolVar(&policy.Unrestricted, "unrestricted", false, "exempt the site from the less specific policies that select it")
-	addAllow(cmd)
-	cliutil.IgnoreFlags(cmd, "yes")
+	review.AddFlags(cmd)
+	cliutil.AcceptYes(cmd)
 	return cmd
 }
 
@@ -115,8 +104,8 @@ func pointerIf[T any](given bool, value T) *T {
 	return nil
 }
 
-// checkNewPrefixes rejects the prefixes of p that misuse {site} or lack a slash. Nodes of earlier releases
-// accept most. So does this check if the stored policy has them, so that it can still be edited.
+// checkNewPrefixes rejects the prefixes of p that misuse {site} or lack a slash. It accepts
+// those that the stored policy has, so that the policy can still be edited.
 func checkNewPrefixes(cmd *cobra.Command, c *client.Client, p *command.SitePolicy, stored command.SitePolicies, allowWider bool) error {
 	var kept []string
 	if old := stored.Named(p.Site); old != nil {
@@ -148,9 +137,9 @@ const overlappingPrefix = "the prefix %q also gives a site the keys of the sites
 func warnOfPrefixes(cmd *cobra.Command, prefixes []string) {
 	for _, prefix := range prefixes {
 		if _, err := siterules.CheckPlaceholders(prefix); err != nil {
-			fmt.Fprintf(cmd.ErrOrStderr(), "warning: %v\n", err)
+			cmd.PrintErrf("warning: %v\n", err)
 		} else if siterules.MatchesLongerSites(prefix) {
-			fmt.Fprintf(cmd.ErrOrStderr(), "warning: "+overlappingPrefix+"; end it with a slash\n", prefix)
+			cmd.PrintErrf("warning: "+overlappingPrefix+"; end it with a slash\n", prefix)
 		}
 	}
 }
@@ -179,13 +168,11 @@ func trySitePolicyChange(cmd *cobra.Command, conn *cliutil.Conn, c *client.Clien
 			return err
 		}
 	}
-	var meta client.Meta
 	plan, err := c.PlanSitePolicy(cmd.Context(), name, change)
-	if e, ok := errors.AsType[*client.Error](err); ok && e.Status == http.StatusBadRequest && e.Reason == command.ReasonUnsupportedDryRun {
-		plan.Policy, meta, err = changeSitePolicyAtOlderNode(cmd, c, before, name, change)
-	} else if err == nil {
-		meta, err = applySitePolicy(cmd, c, name, change, plan)
+	if err != nil {
+		return err
 	}
+	meta, err := applySitePolicy(cmd, c, name, change, plan)
 	if err != nil {
 		return err
 	}
@@ -218,14 +205,6 @@ func applySitePolicy(
 	if err != nil {
 		return meta, err
 	}
-	if plan.Unchecked != "" { // ChangeSitePolicy overrides the refusals of an older node.
-		for _, site := range preview.Wider {
-			plan.Add(command.Effect{Kind: command.EffectExpose, Summary: site.Description, Required: preview.NeedsForce})
-		}
-		for _, site := range preview.Narrower {
-			plan.Add(command.Effect{Kind: command.EffectWithdraw, Summary: site.Description, Required: site.Empty})
-		}
-	}
 	var missed []string
 	for site, policy := range preview.Overridden {
 		missed = append(missed, fmt.Sprintf("%s (policy %s)", site, policy))
@@ -246,8 +225,8 @@ func noteUnknownSite(cmd *cobra.Command, c *client.Client, name string) {
 	if !siterules.IsSiteName(name) {
 		return
 	}
-	if sites, _, err := allSites(cmd, c); err == nil && !slices.ContainsFunc(sites, func(s listedSite) bool { return s.Name == name }) {
-		fmt.Fprintf(cmd.ErrOrStderr(), "note: no site is named %s; the policy will apply when such a site joins\n", name)
+	if sites, _, err := allSites(cmd, c); err == nil && !slices.ContainsFunc(sites, func(s command.Site) bool { return s.Name == name }) {
+		cmd.PrintErrf("note: no site is named %s; the policy will apply when such a site joins\n", name)
 	}
 }
 
@@ -258,38 +237,6 @@ func policyOf(all command.SitePolicies, selector string) *command.SitePolicy {
 
 // limitsKeys reports whether a policy, which may be nil, gives edges only some keys, or none.
 func limitsKeys(p *command.SitePolicy) bool { return !p.Subset("").Covers("") }
-
-// changeSitePolicyAtOlderNode makes a change through a node of an earlier release, which cannot preview
-// it, and replaces whole policies. It returns the new policy.
-func changeSitePolicyAtOlderNode(
-	cmd *cobra.Command, c *client.Client, before command.SitePolicies, name string, change *command.SitePolicyChange,
-) (p *command.SitePolicy, meta client.Meta, err error) {
-	bases := before.Bases(name, nil)
-	if change != nil {
-		p = change.Apply(bases[0])
-	}
-	next := cmp.Or(p, policyOf(before.With(name, nil), name))
-	effects := command.Plan{Unchecked: "the node is too old to preview a site policy"}
-	if gain := siterules.SiteGain(name, bases[0], next); gain != "" {
-		effects.Add(command.Effect{Kind: command.EffectExpose, Summary: name + " would " + gain})
-	}
-	if !change.NamesKeys() && slices.ContainsFunc(bases, func(was *command.SitePolicy) bool { return !was.Subset(name).Includes(next.Subset(name)) }) {
-		effects.Add(command.Effect{Kind: command.EffectExpose, Summary: name + " would hold more keys", Required: true})
-	}
-	if p != nil && p.ReadOnly && len(p.WritePrefixes) > 0 {
-		cliutil.Warner(cmd)("this node is too old to keep the write prefixes of a read-only site: " + strings.Join(p.WritePrefixes, ", "))
-		p.WritePrefixes = nil
-	}
-	if _, err := review.Confirm(cmd, effects, ""); err != nil {
-		return nil, meta, err
-	}
-	if p == nil {
-		meta, err = c.DeleteSitePolicy(cmd.Context(), name)
-	} else {
-		meta, err = c.SetSitePolicy(cmd.Context(), *p)
-	}
-	return p, meta, err
-}
 
 func newSitesUnset() *cobra.Command {
 	var conn cliutil.Conn
@@ -315,8 +262,8 @@ If a site would then hold more keys, the command asks, or needs --allow expose.`
 	}
 	conn.Add(cmd)
 	conn.AddReason(cmd)
-	addAllow(cmd)
-	cliutil.IgnoreFlags(cmd, "yes")
+	review.AddFlags(cmd)
+	cliutil.AcceptYes(cmd)
 	return cmd
 }
 
@@ -333,18 +280,18 @@ func newSitesPolicies() *cobra.Command {
 
 // sitesWithPolicies returns the sites of the members and of the edges. An edge knows only the policy
 // of its own site, so for an edge it returns only that site.
-func sitesWithPolicies(cmd *cobra.Command, c *client.Client) ([]listedSite, error) {
+func sitesWithPolicies(cmd *cobra.Command, c *client.Client) ([]command.Site, error) {
 	sites, meta, err := allSites(cmd, c)
 	if err != nil {
 		return nil, err
 	}
 	if meta.Edge {
-		fmt.Fprintln(cmd.ErrOrStderr(), "warning: this node is an edge, which knows only the policy of its own site")
-		own := listedSite{Site: command.Site{Name: meta.Site}}
-		if i := slices.IndexFunc(sites, func(s listedSite) bool { return s.Name == meta.Site }); i >= 0 {
+		cmd.PrintErrln("warning: this node is an edge, which knows only the policy of its own site")
+		own := command.Site{Name: meta.Site}
+		if i := slices.IndexFunc(sites, func(s command.Site) bool { return s.Name == meta.Site }); i >= 0 {
 			own = sites[i]
 		}
-		return []listedSite{own}, nil
+		return []command.Site{own}, nil
 	}
 	return sites, nil
 }
@@ -359,7 +306,7 @@ func printSitePolicies(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client)
 	if err != nil {
 		return err
 	}
-	lost, _, _ := c.LostSecurity(cmd.Context(), client.Stale()) // edges and older nodes have no such list
+	lost, _, _ := c.LostSecurity(cmd.Context(), client.Stale()) // edges have no such list
 	every := "every site"
 	if limited := slices.Compact(slices.Sorted(slices.Values(slices.Concat(lost.KeyLimited, lost.WriteLimited)))); len(limited) > 0 {
 		cliutil.Warner(cmd)("stricter limits from before a promotion or a disk revert still apply to " +

@@ -6,7 +6,6 @@ import (
 	"net"
 	"slices"
 	"strconv"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -83,48 +82,6 @@ func newReplicaStatus() *cobra.Command {
 	})
 }
 
-// NewReplicasCommand returns "holdfast replicas", a listing that "holdfast nodes" has replaced.
-func NewReplicasCommand() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "replicas",
-		Short: "Show the replication status of all learners",
-		Long: `Show each learner as the leader sees it: its lag, its last contact, the data
-sent to it, and how much of the Raft log retained for it is used. You can send
-the command to any node.
-
-AGE is the maximum staleness of the replica. ADDRESS is the remote end of the
-learner's newest connection. ENTRIES and SENT count the log entries and bytes
-sent to it. FULL and DELTAS count its full and incremental state transfers.
-
-Sites with edges follow in a second table, which the JSON output omits.`,
-		Example: `  holdfast nodes --role learner --wide`,
-	}
-	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
-		all, _, err := c.Replicas(cmd.Context())
-		if err != nil {
-			return err
-		}
-		return membersAndEdges(cmd, conn, c, all, replicasRows(all), 0)
-	})
-}
-
-func replicasRows(all []command.Replica) [][]string {
-	rows := [][]string{{"NODE", "SITE", "STATUS", "LAG", "AGE", "LAST SEEN", "LAST REQUEST", "ADDRESS", "ENTRIES", "SENT", "FULL", "DELTAS", "LOG USED"}}
-	for _, r := range all {
-		status := display.State(r.Status)
-		if r.HistoryFrom > 0 {
-			status += ", fetching history"
-		}
-		lag := lagOf(r.Lag)
-		if r.Status == "unreachable" && r.Lag.Entries == 0 {
-			lag = "unknown"
-		}
-		row := []string{r.Name, r.Site, status, lag, secondsOrUnknown(r.Lag.Seconds), formatTimestamp(r.LastSeenTimestamp)}
-		rows = append(rows, append(row, transferCells(r)...))
-	}
-	return rows
-}
-
 // transferCells describes a learner's connection, the data sent to it, and the log retained for it.
 func transferCells(r command.Replica) []string {
 	address := ""
@@ -137,26 +94,12 @@ func transferCells(r command.Replica) []string {
 	}
 }
 
-func lagOf(l command.Lag) string {
-	if l.Entries == 0 {
-		return "none"
-	}
-	return describeLag(l)
-}
-
 // secondsOrUnknown formats a number of seconds. A negative number means that it is unknown.
 func secondsOrUnknown(s float64) string {
 	if s < 0 {
 		return "unknown"
 	}
 	return display.Seconds(s)
-}
-
-// formatTimestamp formats an RFC 3339 timestamp in local time. It returns "never" if the timestamp
-// is empty or invalid.
-func formatTimestamp(timestamp string) string {
-	at, _ := time.Parse(time.RFC3339Nano, timestamp) // zero on error
-	return display.Time(at)
 }
 
 func logUsed(p command.LogPlace) string {

@@ -10,32 +10,23 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-func TestSites_ShowsTheProtocolVersion(t *testing.T) {
-	clitest.ServeFixed(t, http.StatusOK, nil, `[{"Name":"home","Leader":true,"Servers":[{"Name":"n1","Version":"1.0.0","Level":3}]}]`)
-	if r := clitest.Run(t, "", "sites"); !strings.Contains(r.Out, "VERSION  PROTOCOL\n") || !strings.HasSuffix(r.Out, "1.0.0    3\n") {
-		t.Errorf("%+v", r)
-	}
-}
-
 func TestSitesSet_RejectsNewPrefixesThatMisuseThePlaceholder(t *testing.T) {
 	n := serveEdges(t, []command.Edge{}, command.SitePolicy{Site: "old-*", Prefixes: []string{"a/{site}", "b/${site}/"}})
 	for args, want := range map[string]string{
-		"shop-* --prefix shops/${site}/ --allow-wider": "write {site}",
-		"shop-* --prefix shops/{Site}/":                "write {site}",
-		"shop-* --write-prefix shops/{{site}}/":        "write {site}",
-		"shop-* --prefix shops/{site}":                 "shops/{site}/",
-		"shop-* --write-prefix shops/{site}-":          "shops/{site}-/",
-		"old-* --prefix c/{site}":                      "--allow expose",
+		"shop-* --prefix shops/${site}/ --allow expose": "write {site}",
+		"shop-* --prefix shops/{Site}/":                 "write {site}",
+		"shop-* --write-prefix shops/{{site}}/":         "write {site}",
+		"shop-* --prefix shops/{site}":                  "shops/{site}/",
+		"shop-* --write-prefix shops/{site}-":           "shops/{site}-/",
+		"old-* --prefix c/{site}":                       "--allow expose",
 	} {
 		if r := clitest.Run(t, "", strings.Fields("sites set "+args)...); r.Status == 0 || !strings.Contains(r.Err, want) || strings.Contains(strings.Join(n.Take(), ""), "PUT") {
 			t.Errorf("%s: %+v", args, r)
 		}
 	}
 	clitest.StartBootstrapped(t)
-	clitest.WantParts(t, clitest.Run(t, "", "sites", "set", "old-*", "--prefix", "a/{site}", "--allow-wider"), 0, "warning:")
-	for _, args := range []string{"old-* --prefix a/{site}", "old-* --prefix a/,b/"} {
-		clitest.WantParts(t, clitest.Run(t, "", strings.Fields("sites set "+args)...), 0, "warning:", "changed the site policies")
-	}
+	clitest.WantParts(t, clitest.Run(t, "", "sites", "set", "old-*", "--prefix", "a/{site}", "--allow=expose"), 0, "warning:")
+	clitest.WantParts(t, clitest.Run(t, "", "sites", "set", "old-*", "--prefix", "a/{site}"), 0, "warning:", "changed the site policies")
 }
 
 func TestSitesSet_ChangesOnlyWhatItNames(t *testing.T) {
@@ -56,25 +47,11 @@ func TestSitesSet_ChangesOnlyWhatItNames(t *testing.T) {
 	for _, args := range []string{"unset shop-*", "set shop-1 --read-only --replace"} {
 		clitest.WantParts(t, run("sites "+args), 1, "shop-1", "--allow expose")
 	}
-	clitest.WantParts(t, run("sites set shop-1 --prefix config/ --prefix hq/"), 0, "warning: expose", "adds hq/")
+	clitest.WantParts(t, run("sites set shop-1 --prefix config/ --prefix hq/"), 0, "!warning", "config/, hq/")
 	clitest.WantParts(t, run("sites set * --no-keys"), 0, "* edges hold no keys depot-1")
 	clitest.WantParts(t, run("sites set Shop-4 --read-only"), 0, "Shop-4 edges hold no keys; read-only")
 	clitest.WantParts(t, run("sites set depot-1 --prefix hq/"), 1, "adds hq/", "--allow expose")
-	clitest.WantParts(t, run("sites set depot-1 --prefix hq/ --allow-wider"), 0, "depot-1 holds only hq/")
-}
-
-func TestCLI_SendsNoFleetSettingToAnOlderCluster(t *testing.T) {
-	n := serveEdges(t, nil)
-	for _, args := range []string{
-		"acl policy put till -", "acl token create --root shops/{site}/", "acl token create --write-prefix shops/{site}/",
-		"acl token create --write-prefix a/ --site shop-*",
-		`acl binding-rule create --method m --bind-type role --bind-name r --selector value.a=="{site}"`,
-	} {
-		r := clitest.Run(t, `key_prefix "shops/{site}/" { policy = "deny" }`, strings.Fields(args)...)
-		if r.Status == 0 || !strings.Contains(r.Err, "protocol version 8") || strings.Contains(strings.Join(n.Take(), ""), "PUT") {
-			t.Errorf("%s: %+v", args, r)
-		}
-	}
+	clitest.WantParts(t, run("sites set depot-1 --prefix hq/ --allow expose"), 0, "depot-1 holds only hq/")
 }
 
 func TestCLI_ChecksSelectorsAgainstTheSites(t *testing.T) {
@@ -87,13 +64,13 @@ func TestCLI_ChecksSelectorsAgainstTheSites(t *testing.T) {
 	clitest.WantParts(t, run("sites set region=north --prefix config/"), 0, "!warning")
 	for _, args := range []string{"sites set region=north --prefix config/ --prefix more/", "sites unset region=north"} {
 		clitest.WantParts(t, run(args), 1, "shop-1", "--allow expose")
-		clitest.WantParts(t, run(args+" --allow-wider"), 0, "changed the site policies")
+		clitest.WantParts(t, run(args+" --allow expose"), 0, "changed the site policies")
 	}
 }
 
 func TestCLI_FailsOverOnlyToTheSiteOfItsRoot(t *testing.T) {
 	l, _ := clitest.StartBootstrapped(t)
-	secret := clitest.TokenFrom(t, "acl", "token", "create", "--root", "shops/{site}/", "--write-prefix", "shops/{site}/").SecretID
+	secret := clitest.TokenFrom(t, "acl", "token", "create", "--root", "shops/{site}/", "--write-prefix", "shops/{site}/", "--site=*").SecretID
 	down := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	down.Close()
 	put := func(flags ...string) clitest.Result {
@@ -107,7 +84,7 @@ func TestCLI_FailsOverOnlyToTheSiteOfItsRoot(t *testing.T) {
 
 func TestBench_UsesTheRootOfOneSite(t *testing.T) {
 	clitest.StartBootstrapped(t)
-	secret := clitest.TokenFrom(t, "acl", "token", "create", "--root", "shops/{site}/", "--write-prefix", "shops/{site}/").SecretID
+	secret := clitest.TokenFrom(t, "acl", "token", "create", "--root", "shops/{site}/", "--write-prefix", "shops/{site}/", "--site=*").SecretID
 	run := func(flags ...string) clitest.Result {
 		return clitest.Run(t, "", append([]string{"bench", "--token", secret, "--duration", "200ms", "--warm-up", "0s", "--keys", "2"}, flags...)...)
 	}
@@ -152,7 +129,6 @@ func TestSitesUnset_DoesNotTakeASelectorForASite(t *testing.T) {
 
 func TestACLToken_GuardsAPlaceholderWithoutSites(t *testing.T) {
 	clitest.StartBootstrapped(t)
-	t.Setenv("HOLDFAST_STRICT", "1")
 	const hazard, shared = "valid at every site", `key_prefix "config/" { policy = "read" }`
 	clitest.WantOnStderr(t, 1, hazard, "acl", "token", "create", "--write-prefix=shops/{site}/")
 	clitest.Succeed(t, "acl", "token", "create", "--write-prefix=shops/{site}/", "--site=*")
@@ -168,16 +144,10 @@ func TestMarkReachability(t *testing.T) {
 		{Name: "n3", State: "unknown", LastContact: "20ms"},
 		{Name: "e1", State: "unknown", LastContact: "never"},
 	}
-	markReachability([]listedSite{{Site: command.Site{Servers: servers}}}, []command.FaultyLink{{From: "n1", To: "n2"}})
+	markReachability(servers, []command.FaultyLink{{From: "n1", To: "n2"}})
 	for i, want := range []string{"voter", "unreachable", "reachable", "unknown"} {
 		if servers[i].State != want {
 			t.Errorf("%s is %s, want %s", servers[i].Name, servers[i].State, want)
 		}
-	}
-}
-
-func TestReplicasRows_LagOfUnreachableLearnerIsUnknown(t *testing.T) {
-	if row := replicasRows([]command.Replica{{Name: "e1", Status: "unreachable"}})[1]; row[3] != "unknown" {
-		t.Errorf("%q", row)
 	}
 }

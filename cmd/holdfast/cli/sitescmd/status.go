@@ -32,7 +32,7 @@ type nodeReport struct {
 	Ready              bool
 	NotReadyBecause    string `json:",omitempty"`
 	Version            string
-	// Level is the cluster's protocol version. If some nodes support a higher level, HeldBackBy lists
+	// Level is the cluster's protocol version. If some nodes support a higher one, HeldBackBy lists
 	// the nodes that do not.
 	Level      uint32
 	HeldBackBy []string `json:",omitempty"`
@@ -143,7 +143,7 @@ func fetchNodeReport(cmd *cobra.Command, c *client.Client, conn cliutil.Conn) (n
 	if err != nil {
 		return r, err
 	}
-	r.Level, r.HeldBackBy = levelOf(sites)
+	r.Level, r.HeldBackBy = protocolOf(sites)
 	r.Stalled, r.joining = stalledIn(sites), len(sites) == 0
 	r.role = memberNamed(sites, r.Node).Role
 
@@ -172,12 +172,15 @@ func (r nodeReport) versionLine() string {
 	return fmt.Sprintf("%s (the cluster uses protocol version %d until these nodes are upgraded: %s)", r.Version, r.Level, strings.Join(r.HeldBackBy, ", "))
 }
 
-// levelOf returns the highest protocol version that all members support. If some members support a
+// protocolOf returns the highest protocol version that all members support. If some members support a
 // higher one, it also returns the names of those that do not.
-func levelOf(sites []command.Site) (lowest uint32, by []string) {
+func protocolOf(sites []command.Site) (lowest uint32, by []string) {
 	highest := uint32(0)
 	for _, site := range sites {
 		for _, s := range site.Servers {
+			if s.Level < command.MinProtocol { // It is refused, and holds nobody back.
+				continue
+			}
 			if len(by) == 0 || s.Level < lowest {
 				lowest, by = s.Level, nil
 			}

@@ -13,31 +13,31 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-func TestLevelOf_NamesNodesAtLowestLevel(t *testing.T) {
-	sites := func(levels map[string]uint32) []command.Site {
+func TestProtocolOf_NamesNodesAtLowestProtocol(t *testing.T) {
+	sites := func(protocols map[string]uint32) []command.Site {
 		home, east := command.Site{Name: "home"}, command.Site{Name: "east"}
 		for _, name := range []string{"n1", "n2", "n3"} {
-			home.Servers = append(home.Servers, command.Server{Name: name, Level: levels[name]})
+			home.Servers = append(home.Servers, command.Server{Name: name, Level: protocols[name]})
 		}
-		east.Servers = append(east.Servers, command.Server{Name: "e1", Level: levels["e1"]})
+		east.Servers = append(east.Servers, command.Server{Name: "e1", Level: protocols["e1"]})
 		return []command.Site{home, east}
 	}
 	for _, c := range []struct {
-		levels map[string]uint32
-		level  uint32
-		by     []string
+		protocols map[string]uint32
+		protocol  uint32
+		by        []string
 	}{
-		{map[string]uint32{"n1": 2, "n2": 2, "n3": 2, "e1": 2}, 2, nil},
-		{map[string]uint32{"n1": 3, "n2": 2, "n3": 3, "e1": 2}, 2, []string{"n2", "e1"}},
-		{map[string]uint32{"n1": 3, "n2": 3, "n3": 3, "e1": 1}, 1, []string{"e1"}},
+		{map[string]uint32{"n1": 10, "n2": 10, "n3": 10, "e1": 10}, 10, nil},
+		{map[string]uint32{"n1": 11, "n2": 10, "n3": 11, "e1": 10}, 10, []string{"n2", "e1"}},
+		{map[string]uint32{"n1": 10, "n2": 10, "n3": 10, "e1": 7}, 10, nil},
 	} {
-		if level, by := levelOf(sites(c.levels)); level != c.level || !slices.Equal(by, c.by) {
-			t.Errorf("%v: level %d, held back by %v", c.levels, level, by)
+		if protocol, by := protocolOf(sites(c.protocols)); protocol != c.protocol || !slices.Equal(by, c.by) {
+			t.Errorf("%v: protocol version %d, held back by %v", c.protocols, protocol, by)
 		}
 	}
 }
 
-func TestSitesAndStatus_PrintTablesAndJSON(t *testing.T) {
+func TestNodesAndStatus_PrintTablesAndJSON(t *testing.T) {
 	notReady, conditions := false, `{"Conditions":[]}`
 	replica := `{"Running":true,"Mode":"learner","Status":"cut-off","FailedRequests":3,"SecondsSinceLastSuccess":8,"Applied":7,"AppliedIndex":70,"Lineage":"abc","Staleness":8200,"LastCatchUp":{"Kind":"log","Records":2,"Bytes":0,"Seconds":0.1},"Diverged":0,"Damaged":[]}`
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -48,7 +48,7 @@ func TestSitesAndStatus_PrintTablesAndJSON(t *testing.T) {
 				{"ID":"e2-0","Name":"e2","Role":"learner","State":"learner","Address":"f:8300","HTTP":"f:8500","Applied":7,"LastContact":"0s","Version":"1.0.0","Lag":{"Seconds":-1,"ETA":-1}}]}]`)
 		case "/v1/conditions":
 			if conditions == "" {
-				w.WriteHeader(http.StatusNotFound)
+				w.WriteHeader(http.StatusForbidden)
 			}
 			_, _ = io.WriteString(w, conditions)
 		case "/v1/edges":
@@ -70,11 +70,7 @@ func TestSitesAndStatus_PrintTablesAndJSON(t *testing.T) {
 	}))
 	defer s.Close()
 	t.Setenv("HOLDFAST_HTTP_ADDR", "127.0.0.1:1,"+s.URL)
-	clitest.Run(t, "", "sites").WantOutput(t, ""+
-		"SITE         NODE  ROLE     STATE        DISK     REVISION  LINEAGE       LAG                                            LAST CONTACT  CLIENT ADDRESS  PEER ADDRESS  VERSION  PROTOCOL\n"+
-		"home (home)  n1    voter    leader       slow     9         001122334455  none                                           0s            h:8500          h:8300        1.0.0    unknown\n"+
-		"east         e1    learner  catching-up  unknown  7         -             1,200 entries, 2.0 KiB, 1.5s, in sync in 2.0s  3ms           e:8500          e:8300        1.0.0    unknown\n"+
-		"east         e2    learner  learner      unknown  7         -             unknown                                        0s            f:8500          f:8300        1.0.0    unknown\n")
+	wantNodes(t, "--wide", 0, "0s h:8500 h:8300 none slow 001122334455 unknown", "3ms e:8500 e:8300 1,200 entries, 2.0 KiB, 1.5s, in sync in 2.0s")
 	clitest.Run(t, "", "status").WantOutput(t, ""+
 		"Node           e1 at east ("+s.URL+")\n"+
 		"Role           learner\n"+

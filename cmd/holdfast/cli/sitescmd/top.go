@@ -49,7 +49,7 @@ of one subject have in common. The command needs operator:read.`,
 			return cliutil.WriteJSON(cmd.OutOrStdout(), u)
 		}
 		if len(u.Clients) == 0 {
-			fmt.Fprintln(cmd.ErrOrStderr(), "note: clients are told apart by their tokens, which needs ACLs")
+			cmd.PrintErrln("note: clients are told apart by their tokens, which needs ACLs")
 		}
 		if !all {
 			u.Clients, u.Resources = u.Clients[:min(len(u.Clients), topClients)], fullestResources(u.Resources)

@@ -11,7 +11,7 @@ import (
 )
 
 func TestTop_NamesOwnersAndHourlyQuotas(t *testing.T) {
-	clitest.StartStrictWithACLs(t)
+	clitest.StartInDirWithACLs(t)
 	team := " --token " + clitest.TokenFrom(t, "acl", "token", "create", "--root", "a/", "--write-prefix", "a/", "--sessions", "--description", "web").SecretID
 	clitest.SucceedLines(t, "session create"+team)
 	clitest.WantLine(t, "top", 0, "a/ web (")

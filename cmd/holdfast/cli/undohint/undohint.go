@@ -72,12 +72,12 @@ func (u *Hint) Print(cmd *cobra.Command, c *client.Client, prefix string, last u
 	inRange := fmt.Sprintf("%s --first-rev %d --last-rev %d", undo, u.Before+1, last)
 	switch own, mixed, err := u.ownRevisions(cmd.Context(), c, prefix, last); {
 	case err != nil:
-		fmt.Fprintf(cmd.ErrOrStderr(),
+		cmd.PrintErrf(
 			"note: to list these changes for an undo, together with any that other clients have made meanwhile, run %s --dry-run\n", inRange)
 	case !mixed:
-		fmt.Fprintf(cmd.ErrOrStderr(), "note: to undo these changes, run %s\n", inRange)
+		cmd.PrintErrf("note: to undo these changes, run %s\n", inRange)
 	case len(own) > 0:
-		fmt.Fprintf(cmd.ErrOrStderr(), "note: to undo these changes, but not those of other clients, run for n in %s; do %s --change $n; done\n",
+		cmd.PrintErrf("note: to undo these changes, but not those of other clients, run for n in %s; do %s --change $n; done\n",
 			strings.Join(own, " "), undo)
 	}
 }
@@ -106,7 +106,7 @@ func (u *Hint) ownRevisions(ctx context.Context, c *client.Client, prefix string
 
 // PrintChange prints the hint for a command that has written one revision.
 func PrintChange(cmd *cobra.Command, prefix string, revision uint64) {
-	fmt.Fprintf(cmd.ErrOrStderr(), "note: to undo this change, run %s --change %d\n", undoCommand(cmd, prefix), revision)
+	cmd.PrintErrf("note: to undo this change, run %s --change %d\n", undoCommand(cmd, prefix), revision)
 }
 
 func undoCommand(cmd *cobra.Command, prefix string) string {

@@ -12,7 +12,7 @@ import (
 )
 
 func TestUndoHint_LeavesOutTheWritesOfOtherClients(t *testing.T) {
-	clitest.StartStrictWithKeys(t, "app/a")
+	clitest.StartInDirWithKeys(t, "app/a")
 	address := os.Getenv("HOLDFAST_HTTP_ADDR")
 	c, err := client.New(client.Config{Addresses: []string{address}})
 	if err != nil {
@@ -29,5 +29,5 @@ func TestUndoHint_LeavesOutTheWritesOfOtherClients(t *testing.T) {
 		t.Errorf("got %q (mixed: %v, error: %v), want %s", own, mixed, err, want)
 	}
 	clitest.SucceedLines(t, "kv export app/ -o f.json", "kv delete app/a")
-	clitest.WantLine(t, "kv import f.json --http-addr "+address, 0, "--http-addr "+cliutil.ShellQuote(address)+" --first-rev")
+	clitest.WantLine(t, "kv import f.json --allow overwrite --http-addr "+address, 0, "--http-addr "+cliutil.ShellQuote(address)+" --first-rev")
 }

@@ -9,12 +9,13 @@ import (
 	"net"
 	"net/netip"
 	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/prometheus/procfs"
 )
 
 // meter returns the CPU time that a process has used since it started.
@@ -126,28 +127,13 @@ func readMetrics(a address, p product, token string) (time.Duration, error) {
 
 // processTime returns the CPU time of a local process, read from /proc.
 func processTime(pid int) (time.Duration, error) {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	p, err := procfs.NewProc(pid)
 	if err != nil {
 		return 0, err
 	}
-	// The second field is the program name in parentheses, which may contain any character.
-	f := bytes.Fields(b[bytes.LastIndexByte(b, ')')+1:])
-	if len(f) < 13 {
-		return 0, fmt.Errorf("cannot parse /proc/%d/stat", pid)
-	}
-	var ticks int64
-	for _, field := range f[11:13] { // user time and system time
-		n, err := strconv.ParseInt(string(field), 10, 64)
-		if err != nil {
-			return 0, fmt.Errorf("cannot parse /proc/%d/stat", pid)
-		}
-		ticks += n
-	}
-	return time.Duration(ticks) * tick, nil
+	stat, err := p.Stat()
+	return time.Duration(stat.CPUTime() * float64(time.Second)), err
 }
-
-// tick is the unit of CPU times in /proc. The kernel's USER_HZ is 100 on all supported platforms.
-const tick = time.Second / 100
 
 var errNotLocal = errors.New("its process was not found on this machine")
 
@@ -162,17 +148,16 @@ func processAt(host string) (int, error) {
 		return 0, errNotLocal
 	}
 	sockets := listeners(netip.AddrPortFrom(ip.Unmap(), uint16(a.Port)))
-	found, _ := filepath.Glob("/proc/[0-9]*/fd/*")
-	for _, fd := range found {
-		socket, err := os.Readlink(fd)
-		if err != nil || !slices.Contains(sockets, socket) {
+	all, _ := procfs.AllProcs()
+	for _, p := range all {
+		open, _ := p.FileDescriptorTargets()
+		if !slices.ContainsFunc(open, func(target string) bool { return slices.Contains(sockets, target) }) {
 			continue
 		}
-		pid := strings.Split(fd, "/")[2]
-		if name, _ := os.ReadFile("/proc/" + pid + "/comm"); bytes.HasPrefix(name, []byte("docker-proxy")) {
+		if name, _ := p.Comm(); strings.HasPrefix(name, "docker-proxy") {
 			return 0, errNotLocal // the real server runs in a container
 		}
-		return strconv.Atoi(pid)
+		return p.PID, nil
 	}
 	return 0, errNotLocal
 }

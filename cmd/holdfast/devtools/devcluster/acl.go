@@ -2,13 +2,13 @@ package devcluster
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"time"
+	"uuid"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -22,9 +22,7 @@ func (c Config) TokenFile() string { return filepath.Join(c.Dir, "acl-token") }
 func (c Config) prepareToken() (string, error) {
 	b, err := os.ReadFile(c.TokenFile())
 	if errors.Is(err, os.ErrNotExist) {
-		var id [16]byte
-		_, _ = rand.Read(id[:]) // never fails
-		b = fmt.Appendf(nil, "%x-%x-%x-%x-%x\n", id[:4], id[4:6], id[6:8], id[8:10], id[10:])
+		b = fmt.Appendln(nil, uuid.NewV4())
 		err = os.WriteFile(c.TokenFile(), b, 0o600)
 	}
 	if err != nil {

@@ -45,7 +45,7 @@ type Cluster struct {
 	cfg     Config
 	nodes   []Node
 	claim   *os.File // the locked file that reserves the directory
-	control *controlServer
+	control *socketServer
 	spawn   *spawner
 	clients map[string]*client.Client // by node name
 
@@ -118,10 +118,11 @@ func Open(cfg Config) (*Cluster, error) {
 		c.clients[n.Name] = toNode
 	}
 
-	if c.control, err = serveControl(controlSocket(dir), c.handleRequest); err != nil {
+	if c.control, err = listen(controlSocket(dir), "--dir"); err != nil {
 		c.release()
 		return nil, err
 	}
+	c.control.serve(c.respond)
 	return c, nil
 }
 
@@ -140,7 +141,7 @@ func (c *Cluster) Close() error {
 	c.cancel()
 	err := c.stop()
 	c.polling.Wait()
-	c.control.close()
+	_ = c.control.Close() // a socket that is left behind is replaced at the next start
 	c.release()
 	return err
 }
@@ -572,7 +573,7 @@ func (c *Cluster) Nodes() []NodeState {
 				v.State = strings.TrimPrefix(p.describeExit(), "was ")
 			}
 		}
-		if v.Role == command.RoleVoter && v.State == "level" {
+		if v.Role == command.RoleVoter && v.State == command.ReplicaCaughtUp {
 			v.State = "follower"
 		}
 		nodes = append(nodes, v)

@@ -107,7 +107,8 @@ func (c Config) AgentArgs(n Node) []string {
 		}
 	}
 	if n.Role == command.RoleVoter {
-		args = append(args, "--home", "--bootstrap-expect", strconv.Itoa(len(voters)))
+		// No earlier cluster calls these voters, so they need not listen for one.
+		args = append(args, "--home", "--bootstrap-expect", strconv.Itoa(len(voters)), "--strict=false")
 	}
 	join := slices.DeleteFunc(voters, func(a string) bool { return a == n.Raft })
 	return append(args, "--join", strings.Join(join, ","))

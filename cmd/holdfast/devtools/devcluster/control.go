@@ -1,13 +1,11 @@
 package devcluster
 
 import (
-	"bufio"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
 	"path/filepath"
-	"sync"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -73,15 +71,8 @@ func call(dir string, r request) (reply, error) {
 	if err != nil {
 		return reply{}, problem.New("start one with holdfast dev, or pass its directory with --dir", "no dev cluster is running in %s", abs)
 	}
-	defer func() { _ = c.Close() }()
-	if err := c.SetDeadline(time.Now().Add(replyTimeout)); err != nil {
-		return reply{}, err
-	}
-	if err := json.NewEncoder(c).Encode(r); err != nil {
-		return reply{}, fmt.Errorf("cannot send the request to the dev cluster: %w", err)
-	}
 	var response reply
-	if err := json.NewDecoder(c).Decode(&response); err != nil {
+	if err := exchange(c, replyTimeout, r, &response); err != nil {
 		return reply{}, fmt.Errorf("the dev cluster in %s did not respond: %w", abs, err)
 	}
 	if response.Cause != "" {
@@ -90,56 +81,17 @@ func call(dir string, r request) (reply, error) {
 	return response, nil
 }
 
-// controlServer serves the control socket.
-type controlServer struct {
-	l       net.Listener
-	running sync.WaitGroup
-}
-
-// serveControl listens at path, and passes each request to do until the server is closed.
-func serveControl(path string, do func(request) (reply, error)) (*controlServer, error) {
-	if err := removeDeadSocket(path); err != nil {
-		return nil, err
-	}
-	l, err := net.Listen("unix", path)
-	if err != nil {
-		return nil, problem.New("choose another --dir", "cannot listen on socket %s: %w", path, err)
-	}
-	s := &controlServer{l: l}
-	s.running.Go(func() {
-		for {
-			c, err := l.Accept()
-			if err != nil {
-				return // closed
-			}
-			s.running.Go(func() { serveControlConn(c, do) })
-		}
-	})
-	return s, nil
-}
-
-func serveControlConn(c net.Conn, do func(request) (reply, error)) {
-	defer func() { _ = c.Close() }()
-	// The client sends its request at once. The handler is responsible for limiting its own time.
-	if c.SetReadDeadline(time.Now().Add(2*time.Second)) != nil {
-		return
-	}
+// respond serves a request on the control socket.
+func (c *Cluster) respond(line []byte) any {
 	var r request
-	if json.NewDecoder(bufio.NewReader(c)).Decode(&r) != nil {
-		return
+	if err := json.Unmarshal(line, &r); err != nil {
+		return reply{Cause: err.Error()}
 	}
-	response, err := do(r)
-	if err != nil {
-		response = reply{Cause: err.Error()}
-		if p, ok := errors.AsType[*problem.Problem](err); ok {
-			response.Cause, response.Remedy = p.Cause, p.Remedy
-		}
+	response, err := c.handleRequest(r)
+	if p, ok := errors.AsType[*problem.Problem](err); ok {
+		return reply{Cause: p.Cause, Remedy: p.Remedy}
+	} else if err != nil {
+		return reply{Cause: err.Error()}
 	}
-	_ = json.NewEncoder(c).Encode(response)
-}
-
-// close stops listening, and waits for the requests in progress.
-func (s *controlServer) close() {
-	_ = s.l.Close()
-	s.running.Wait()
+	return response
 }

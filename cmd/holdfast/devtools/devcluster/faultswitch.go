@@ -1,7 +1,6 @@
 package devcluster
 
 import (
-	"bufio"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -37,73 +36,32 @@ func initialCut(socket string) string { return socket + ".cut" }
 //
 // Close closes the connections, removes the socket, and waits for any call of setCut to return.
 func ServeFaultSwitch(path string, setCut func([]string)) (io.Closer, error) {
-	if err := removeDeadSocket(path); err != nil {
+	s, err := listen(path, "--fault-switch")
+	if err != nil {
 		return nil, err
 	}
-	l, err := net.Listen("unix", path)
-	if err != nil {
-		return nil, problem.New("choose another --fault-switch", "cannot listen on fault switch %s: %w", path, err)
-	}
-	s := &faultSwitch{l: l, setCut: setCut, conns: map[net.Conn]struct{}{}}
+	sw := &faultSwitch{setCut: setCut}
 	// Read the initial request from its file only after the socket is listening, so that no request
 	// is missed. A request sent earlier is already in the file, and a later one arrives through the
 	// socket.
 	switch b, err := os.ReadFile(initialCut(path)); {
 	case errors.Is(err, os.ErrNotExist):
 	case err != nil:
-		_ = l.Close()
+		_ = s.Close()
 		return nil, fmt.Errorf("cannot read the initial state of the fault switch: %w", err)
 	default:
-		if a := s.handleRequest(b); !a.OK {
-			_ = l.Close()
+		if a := sw.handleRequest(b); !a.OK {
+			_ = s.Close()
 			return nil, problem.New("remove the file", "%s is not a valid fault switch request: %s", initialCut(path), a.Error)
 		}
 	}
-	s.running.Go(s.accept)
+	s.serve(func(request []byte) any { return sw.handleRequest(request) })
 	return s, nil
 }
 
 type faultSwitch struct {
-	l       net.Listener
-	running sync.WaitGroup // accept and one goroutine per connection
-
-	mu     sync.Mutex // guards the fields below, and calls of setCut
+	mu     sync.Mutex // guards the calls of setCut
 	setCut func([]string)
-	conns  map[net.Conn]struct{}
-	closed bool
-}
-
-func (s *faultSwitch) accept() {
-	for {
-		c, err := s.l.Accept()
-		if err != nil {
-			return // closed
-		}
-		s.mu.Lock()
-		if s.closed {
-			s.mu.Unlock()
-			_ = c.Close()
-			return
-		}
-		s.conns[c] = struct{}{}
-		s.running.Go(func() { s.serve(c) })
-		s.mu.Unlock()
-	}
-}
-
-func (s *faultSwitch) serve(c net.Conn) {
-	defer func() {
-		s.mu.Lock()
-		delete(s.conns, c)
-		s.mu.Unlock()
-		_ = c.Close()
-	}()
-	lines := bufio.NewScanner(c)
-	for lines.Scan() {
-		if json.NewEncoder(c).Encode(s.handleRequest(lines.Bytes())) != nil {
-			return
-		}
-	}
 }
 
 func (s *faultSwitch) handleRequest(line []byte) switchResponse {
@@ -122,57 +80,17 @@ func (s *faultSwitch) handleRequest(line []byte) switchResponse {
 	return switchResponse{OK: true}
 }
 
-// Close implements io.Closer.
-func (s *faultSwitch) Close() error {
-	s.mu.Lock()
-	s.closed = true
-	for c := range s.conns {
-		_ = c.Close()
-	}
-	s.mu.Unlock()
-	err := s.l.Close()
-	s.running.Wait()
-	return err
-}
-
-// removeDeadSocket removes a socket that a killed process has left at path. It fails if the socket
-// is in use, or if path is not a socket.
-func removeDeadSocket(path string) error {
-	info, err := os.Lstat(path)
-	if errors.Is(err, os.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	if info.Mode()&os.ModeSocket == 0 {
-		return problem.New("choose another path", "%s exists and is not a socket", path)
-	}
-	if c, err := net.DialTimeout("unix", path, time.Second); err == nil {
-		_ = c.Close()
-		return problem.New("stop that process, or choose another path", "another process is listening on socket %s", path)
-	}
-	return os.Remove(path)
-}
-
 // setFaultSwitch sends one request to the fault switch at path.
 func setFaultSwitch(path string, cut []string) error {
 	c, err := net.DialTimeout("unix", path, time.Second)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = c.Close() }()
-	if err := c.SetDeadline(time.Now().Add(5 * time.Second)); err != nil {
-		return err
-	}
 	if cut == nil {
 		cut = []string{}
 	}
-	if err := json.NewEncoder(c).Encode(switchRequest{Cut: cut}); err != nil {
-		return err
-	}
 	var a switchResponse
-	if err := json.NewDecoder(c).Decode(&a); err != nil {
+	if err := exchange(c, 5*time.Second, switchRequest{Cut: cut}, &a); err != nil {
 		return err
 	}
 	if !a.OK {

@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
 // spawner starts all processes from one OS thread that lives as long as the spawner. Linux sends
@@ -79,12 +80,7 @@ func (s *spawner) spawn(binary string, args, env []string, log string, ended fun
 }
 
 func (p *process) running() bool {
-	select {
-	case <-p.done:
-		return false
-	default:
-		return true
-	}
+	return !wake.IsClosed(p.done)
 }
 
 // signal sends a signal. It is not an error if the process has already exited.

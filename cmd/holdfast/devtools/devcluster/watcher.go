@@ -81,10 +81,10 @@ func (w *watcher) observe(node string, s observation, now time.Time) {
 	}
 
 	is := s.status.Status
-	if is == "failed" && before.status.Status != "failed" {
+	if is == command.ReplicaFailed && before.status.Status != command.ReplicaFailed {
 		w.announce("%s has failed and no longer votes or leads; see its log for the reason", node)
 	}
-	if is == "fenced" && before.status.Status != "fenced" {
+	if is == command.ReplicaFenced && before.status.Status != command.ReplicaFenced {
 		w.announce("%s is fenced because another site was promoted, and no longer votes or leads", node)
 	}
 	if up := upstreamOf(s.status); up != "" && up != upstreamOf(before.status) {
@@ -107,7 +107,7 @@ func upstreamOf(s command.ReplicaStatus) string {
 func (w *watcher) observeReplica(node string, n *watched, is string, lastBefore command.CatchUp) {
 	site := w.siteOf[node]
 	switch is {
-	case "cut-off":
+	case command.ReplicaCutOff:
 		n.cutOffPolls++
 		switch {
 		case n.cutOff:
@@ -118,12 +118,12 @@ func (w *watcher) observeReplica(node string, n *watched, is string, lastBefore 
 			w.announce("%s (%s) started without contact to a leader, and serves reads from its replica", node, site)
 			n.cutOff = true
 		}
-	case "catching-up":
+	case command.ReplicaCatchingUp:
 		if n.cutOff && n.cutOffPolls > 0 {
 			w.announce("%s (%s) has reconnected, and is catching up", node, site)
 		}
 		n.hadContact, n.cutOffPolls = true, 0
-	case "level":
+	case command.ReplicaCaughtUp:
 		if n.cutOff {
 			w.announce("%s (%s) is in sync again%s", node, site, caughtUp(n.status.LastCatchUp, lastBefore))
 		}
@@ -166,7 +166,7 @@ func (w *watcher) leaderLost(node string, now time.Time) {
 // allReady reports whether every node has been seen in contact with a leader.
 func (w *watcher) allReady() bool {
 	for _, n := range w.nodes {
-		if s := n.status.Status; !n.status.Running || s == "starting" || s == "cut-off" {
+		if s := n.status.Status; !n.status.Running || s == command.ReplicaStarting || s == command.ReplicaCutOff {
 			return false
 		}
 	}

@@ -4,6 +4,7 @@ image: {repository: registry.example.org/holdfast, tag: "1.0", pullSecrets: [{na
 advertiseDomain: holdfast.example.org
 nodeServices: {enabled: true, http: true, annotations: {example.org/internal: "true"}, sourceRanges: [10.0.0.0/8]}
 tls: {mode: none}
+insecure: true
 settings: {acl: true, history-changes: 20000000}
 storage: {className: fast}
 onePerHost: false

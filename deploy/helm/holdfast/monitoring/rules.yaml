@@ -89,7 +89,7 @@ groups:
           severity: warning
       - alert: HoldfastWarning
         annotations:
-          description: finish any upgrade, then set each quota or ACL policy again, and replace each token; remove {site} from the selector of a binding rule
+          description: set each quota or ACL policy again, and replace each token; remove {site} from the selector of a binding rule
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#placeholder_literal
           summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}{site} is matched literally, so it does not separate the sites'
         expr: max without (edge) (job_subject:holdfast_condition:max{code="placeholder_literal"})
@@ -111,7 +111,7 @@ groups:
         annotations:
           description: upgrade them, or create a token for each of their sites
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#placeholder_unsupported
-          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}edges or relays that run an older release reject the tokens and logins with {site} in their root prefix'
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}some edges or relays reject the tokens and logins with {site} in their root prefix'
         expr: max without (edge) (job_subject:holdfast_condition:max{code="placeholder_unsupported"})
         for: 5m
         labels:
@@ -933,9 +933,9 @@ groups:
           severity: warning
       - alert: HoldfastWarning
         annotations:
-          description: make it available; if the voters' disks were rolled back, run holdfast operator advance-revision now, and stop the earlier holders of locks
+          description: make it available; if the voters' disks were reverted, run holdfast operator advance-revision now, and stop the earlier holders of locks
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#journals_unheard
-          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}the leader grants locks without having heard from a backup or journal that could reveal a rollback'
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}the leader grants locks without having heard from a backup or journal that could reveal a disk revert'
         expr: max without (edge) (job_subject:holdfast_condition:max{code="journals_unheard"})
         for: 5m
         labels:
@@ -943,9 +943,9 @@ groups:
           severity: warning
       - alert: HoldfastWarning
         annotations:
-          description: 'stop the earlier holders, and run holdfast operator lock-pause end; you can wait for a timed pause to end, unless the leader''s log names sessions without a TTL: then run holdfast operator lock-pause indefinite first'
+          description: stop the earlier holders, and run holdfast operator lock-pause end
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#locks_paused
-          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}locks are paused, because holders from before a restore, a rollback, a site promotion or the end of a mirror may still be running'
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}locks are paused, because holders from before a restore, a disk revert, a site promotion or the end of a mirror may still be running'
         expr: max without (edge) (job_subject:holdfast_condition:max{code="locks_paused"})
         for: 5m
         labels:
@@ -1025,7 +1025,7 @@ groups:
         annotations:
           description: upgrade the node, or restart it with --acl
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#acls_ignored
-          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}a node of an earlier version does not enforce the cluster''s ACLs'
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}a node does not enforce the cluster''s ACLs'
         expr: max without (edge) (job_subject:holdfast_condition:max{code="acls_ignored"})
         for: 1m
         labels:
@@ -1055,7 +1055,7 @@ groups:
         annotations:
           description: upgrade the edge, or restart it with --acl
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#edge_ignores_acls
-          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}anyone can read the keys on this older edge, because it runs without --acl'
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}anyone can read the keys on this edge, because it runs without --acl'
         expr: max without (edge) (job_subject:holdfast_condition:max{code="edge_ignores_acls"})
         for: 10m
         labels:

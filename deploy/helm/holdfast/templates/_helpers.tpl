@@ -27,6 +27,45 @@
 {{- if eq (toString (get .Values.settings "require-tls")) "true" }}true{{ end -}}
 {{- end -}}
 
+{{/* Not empty if the pods may have ports without authentication. */}}
+{{- define "holdfast.insecure" -}}
+{{- if or .Values.insecure (eq (toString .Values.settings.insecure) "true") }}true{{ end -}}
+{{- end -}}
+
+{{/* Not empty if every client needs a certificate. */}}
+{{- define "holdfast.mtls" -}}
+{{- if and (include "holdfast.tlsOnly" .) (get .Values.settings "client-ca") }}true{{ end -}}
+{{- end -}}
+
+{{/* Not empty if the pods run with ACLs. Only the values turn them on or off in a running release. */}}
+{{- define "holdfast.acl" -}}
+{{- if not (kindIs "invalid" .Values.settings.acl) -}}
+{{- if eq (toString .Values.settings.acl) "true" }}true{{ end -}}
+{{- else if .Release.IsUpgrade -}}
+{{- if eq (toString (include "holdfast.runningSettings" . | fromJson).acl) "true" }}true{{ end -}}
+{{- else if not (include "holdfast.insecure" .) -}}
+true
+{{- end -}}
+{{- end -}}
+
+{{/* Not empty if every client needs a token or a certificate. */}}
+{{- define "holdfast.authenticates" -}}
+{{- if or (include "holdfast.mtls" .) (and (include "holdfast.acl" .) (ne (get .Values.settings "acl-default") "allow")) }}true{{ end -}}
+{{- end -}}
+
+{{/*
+The contents of the settings file, as JSON. require-tls and insecure become flags, because the pods that an upgrade
+has not reached read this file too, and could not restart with them.
+*/}}
+{{- define "holdfast.settings" -}}
+{{- $service := printf "%s-api.%s.svc" (include "holdfast.name" .) .Release.Namespace -}}
+{{- $settings := omit .Values.settings "insecure" -}}
+{{- if include "holdfast.tlsOnly" . }}{{ $_ := unset $settings "require-tls" }}{{ end -}}
+{{- if include "holdfast.acl" . }}{{ $_ := set $settings "acl" true }}{{ end -}}
+{{- $names := concat (get $settings "http-names" | default list) (list $service (printf "%s.%s" $service .Values.clusterDomain)) -}}
+{{- set $settings "http-names" $names | toPrettyJson -}}
+{{- end -}}
+
 {{/* The entry of a Service for the client port that the nodes advertise. */}}
 {{- define "holdfast.advertisedPort" -}}
 {{- if include "holdfast.tlsOnly" . }}{name: https, port: 8501}{{ else }}{name: http, port: 8500}{{ end -}}

@@ -22,6 +22,34 @@ A forbidden lookup is fatal, so an ordinary upgrade gets only the objects that H
 {{- end -}}
 {{- end -}}
 
+{{/* The settings file of the running release, as JSON. */}}
+{{- define "holdfast.runningSettings" -}}
+{{- $name := include "holdfast.name" . -}}
+{{- dig "data" "holdfast.json" "{}" (lookup "v1" "ConfigMap" $.Release.Namespace $name) -}}
+{{- end -}}
+
+{{/*
+Fails if the pods would refuse to start because a port is open, or if an upgrade would lock the clients of an open
+release out although its values do not ask for that. confirmRevision does not skip this.
+*/}}
+{{- define "holdfast.checkAuthentication" -}}
+{{- if not (include "holdfast.insecure" .) -}}
+{{- $unchosen := and .Release.IsUpgrade (kindIs "invalid" .Values.settings.acl) (not (include "holdfast.mtls" .)) -}}
+{{- $choose := "set settings.acl=true and give the clients tokens, or set insecure=true to run without authentication" -}}
+{{- if eq .Values.tls.mode "none" -}}
+{{- fail "with tls.mode=none, every pod could join the cluster and copy its data; choose another tls.mode, or set insecure=true" -}}
+{{- else if and (eq (get .Values.settings "acl-default") "allow") (not (include "holdfast.mtls" .)) -}}
+{{- fail "with settings.acl-default=allow, every pod could read and write all keys; remove it, or set insecure=true" -}}
+{{- else if not (include "holdfast.authenticates" .) -}}
+{{- fail (printf "without ACLs, every pod can read and write all keys; %s" $choose) -}}
+{{- else if $unchosen -}}
+{{- if eq (get (include "holdfast.runningSettings" . | fromJson) "acl-default") "allow" -}}
+{{- fail (printf "the release allows requests without a token; %s" $choose) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
 {{/* Describes what the new values would do to the running StatefulSet. Each hazard ends with a semicolon. */}}
 {{- define "holdfast.upgradeHazards" -}}
 {{- $name := .running.metadata.name -}}
@@ -34,9 +62,12 @@ A forbidden lookup is fatal, so an ordinary upgrade gets only the objects that H
 {{- if and (ne $tls "none") (ne $tls .Values.tls.mode) -}}
 {{- printf "tls.mode would change from %s to %s; " $tls .Values.tls.mode -}}
 {{- end -}}
-{{- $settings := fromJson (dig "data" "holdfast.json" "{}" (lookup "v1" "ConfigMap" $.Release.Namespace $name)) -}}
+{{- if and (eq $tls "none") (ne .Values.tls.mode "none") (not (include "holdfast.insecure" .)) -}}
+{{- print "the pods need insecure=true until holdfast operator tls shows that TLS is required; " -}}
+{{- end -}}
+{{- $settings := include "holdfast.runningSettings" . | fromJson -}}
 {{- $_ := set $settings "require-tls" (has "--require-tls" $args) -}}
-{{- range list "acl" "allow-clients" "allow-nodes" "audit-log" "client-ca" "require-tls" -}}
+{{- range list "allow-clients" "allow-nodes" "audit-log" "client-ca" "require-tls" -}}
 {{- if and (get $settings .) (not (hasKey $.Values.settings .)) -}}
 {{- printf "settings.%s would be removed; " . -}}
 {{- end -}}

@@ -1,6 +1,6 @@
 {{- $name := include "holdfast.name" . -}}
 {{- $tlsOnly := include "holdfast.tlsOnly" . -}}
-{{- $authenticates := or (eq (toString .Values.settings.acl) "true") (and $tlsOnly (get .Values.settings "client-ca")) -}}
+{{- $authenticates := include "holdfast.authenticates" . -}}
 {{- with .Values.nodeServices -}}
 {{- if and .enabled (eq $.Values.role "edge") -}}
 {{- fail "no other site connects to an edge; remove nodeServices.enabled" -}}

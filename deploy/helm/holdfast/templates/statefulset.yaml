@@ -17,6 +17,7 @@
 {{- fail "an edge must not have the cluster secret; remove tls.learnersHaveSecret" -}}
 {{- end -}}
 {{- include "holdfast.checkUpgrade" . -}}
+{{- include "holdfast.checkAuthentication" . -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -36,7 +37,7 @@ spec:
       labels:
         {{- include "holdfast.labels" . | nindent 8 }}
       annotations:
-        {{- merge (dict "checksum/settings" (toJson .Values.settings | sha256sum)) .Values.podAnnotations | toYaml | nindent 8 }}
+        {{- merge (dict "checksum/settings" (include "holdfast.settings" . | sha256sum)) .Values.podAnnotations | toYaml | nindent 8 }}
     spec:
       automountServiceAccountToken: false
       # Service link variables would begin with HOLDFAST_, and be mistaken for settings.
@@ -81,6 +82,9 @@ spec:
             - --data-dir=/data/holdfast
             - --raft=:8300
             - --advertise-raft=$(POD_NAME).{{ $domain }}:8300
+            {{- if include "holdfast.insecure" . }}
+            - --insecure
+            {{- end }}
             {{- if $tlsOnly }}
             - --require-tls
             # Only the probe and `kubectl exec` reach this socket.

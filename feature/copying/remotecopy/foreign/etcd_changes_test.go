@@ -14,19 +14,19 @@ import (
 	"github.com/holdfast-db/holdfast/feature/copying/remotecopy"
 )
 
-// follower reads changes as a mirror does.
-type follower struct {
+// changeReader reads changes as a mirror does.
+type changeReader struct {
 	t     *testing.T
 	store Store
 	last  remotecopy.Changes
 	seen  string
 }
 
-func follow(t *testing.T, f http.Handler, after uint64) *follower {
-	return &follower{t: t, store: openStore(t, command.SystemEtcd, "", f), last: remotecopy.Changes{Reached: remotecopy.EndOf(after)}}
+func follow(t *testing.T, f http.Handler, after uint64) *changeReader {
+	return &changeReader{t: t, store: openStore(t, command.SystemEtcd, "", f), last: remotecopy.Changes{Reached: remotecopy.EndOf(after)}}
 }
 
-func (f *follower) step() (err error) {
+func (f *changeReader) step() (err error) {
 	f.last, err = f.store.Changes(f.t.Context(), remotecopy.ChangeQuery{After: f.last.Reached, Wait: time.Second})
 	for _, it := range f.last.Items {
 		f.seen += strings.TrimSuffix(fmt.Sprintf(" %s=%s", it.Key, it.Value), "=")
@@ -35,7 +35,7 @@ func (f *follower) step() (err error) {
 }
 
 // run follows the store for the duration d of virtual time.
-func (f *follower) run(d time.Duration) {
+func (f *changeReader) run(d time.Duration) {
 	f.t.Helper()
 	for end := time.Now().Add(d); time.Now().Before(end); {
 		must(f.t, f.step())

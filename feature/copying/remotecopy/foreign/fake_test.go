@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"sync"
@@ -18,50 +19,24 @@ import (
 	"github.com/holdfast-db/holdfast/feature/copying/remotecopy"
 )
 
-// pipeListener accepts in-memory connections, which work in virtual time.
-type pipeListener struct {
-	conns  chan net.Conn
-	closed chan struct{}
-}
-
-func (l pipeListener) Accept() (net.Conn, error) {
-	select {
-	case conn := <-l.conns:
-		return conn, nil
-	case <-l.closed:
-		return nil, net.ErrClosed
-	}
-}
-func (l pipeListener) Close() error { close(l.closed); return nil }
-func (pipeListener) Addr() net.Addr { return &net.TCPAddr{} }
-
-// dial may be called after Close, because net/http continues to dial for a canceled request.
-func (l pipeListener) dial(context.Context, string) (net.Conn, error) {
-	ours, theirs := net.Pipe()
-	select {
-	case l.conns <- theirs:
-		return ours, nil
-	case <-l.closed:
-		return nil, net.ErrClosed
-	}
-}
-
 // openStore serves a handler in memory, and returns its prefix app/ as a store.
 func openStore(t *testing.T, system command.System, token string, handler http.Handler) Store {
-	listener, server := pipeListener{make(chan net.Conn), make(chan struct{})}, &http.Server{Handler: handler}
+	server := httptest.NewTestServer(t, handler)
 	if f, ok := handler.(*fakeEtcd); ok {
-		server.ConnState = f.trackConn
+		server.Config.ConnState = f.trackConn
 	}
-	go func() { _ = server.Serve(listener) }()
+	transport := server.Client().Transport.(*http.Transport)
+	dial := func(ctx context.Context, address string) (net.Conn, error) {
+		return transport.DialContext(ctx, "tcp", address)
+	}
 	endpoint := command.Endpoint{System: system, Addresses: []string{"http://fake:1"}, Credentials: command.Credentials{Token: token}}
-	link, err := remotecopy.NewLink(endpoint, remotecopy.Network{Dial: listener.dial})
+	link, err := remotecopy.NewLink(endpoint, remotecopy.Network{Dial: dial})
 	must(t, err)
-	store, err := Open(link, Names{Scope: command.Scope{Prefix: "app/"}}, t.TempDir())
+	store, err := Open(link, Names{Prefix: "app/"}, t.TempDir())
 	must(t, err)
 	t.Cleanup(func() {
 		store.Close()
 		link.Close()
-		_ = server.Close()
 	})
 	return store
 }

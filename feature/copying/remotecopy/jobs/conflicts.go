@@ -15,7 +15,7 @@ func (m *Manager) checkConflicts(ctx context.Context, r *record) error {
 	if r.Spec.Kind != command.JobMirror && r.Spec.Mode != command.ModeMove {
 		return nil
 	}
-	all, err := read(ctx, m.Node, command.ReadConsistent, readRecords)
+	all, err := command.ReadWith(ctx, m.Node, command.ReadConsistent, readRecords)
 	if err != nil {
 		return err
 	}

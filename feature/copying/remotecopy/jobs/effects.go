@@ -3,7 +3,6 @@ package jobs
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
@@ -11,10 +10,11 @@ import (
 	"github.com/holdfast-db/holdfast/feature/copying/remotecopy"
 )
 
-// effectsTimeout limits the search for effects, so that a response arrives before the client gives up.
-const effectsTimeout = 20 * time.Second
+// switchEffectsTimeout limits the search for the effects of a switchover, which the job repeats before it releases the target.
+const switchEffectsTimeout = 20 * time.Second
 
-// Effects adds the effects of the job that Create would create to p.
+// Effects adds the effects of the job that Create would create to p. It takes as long as the comparison of the stores,
+// because nothing checks the job later.
 func (m *Manager) Effects(ctx context.Context, p *command.Plan, by command.Author, spec command.JobSpec, planKeys remotecopy.KeyPlanner) error {
 	if err := Complete(&spec); err != nil || spec.Kind == command.JobCompare {
 		return err
@@ -38,7 +38,7 @@ func (m *Manager) Effects(ctx context.Context, p *command.Plan, by command.Autho
 	}
 	r.Stores = remotecopy.Identify(from, to...)
 	if spec.Mode == command.ModeMove {
-		all, err := read(ctx, m.Node, command.ReadConsistent, readRecords)
+		all, err := command.ReadWith(ctx, m.Node, command.ReadConsistent, readRecords)
 		if err := cmp.Or(err, r.conflictWith(all)); err != nil {
 			return err
 		}
@@ -48,8 +48,7 @@ func (m *Manager) Effects(ctx context.Context, p *command.Plan, by command.Autho
 			}
 		}
 	}
-	findEffects(ctx, p, func(ctx context.Context) error { return t.Effects(ctx, p, planKeys, nil) })
-	return ctx.Err()
+	return t.Effects(ctx, p, planKeys, nil)
 }
 
 // SwitchEffects adds the effects of Switch to p.
@@ -58,27 +57,17 @@ func (m *Manager) SwitchEffects(ctx context.Context, p *command.Plan, id string)
 	if err != nil || r.Spec.Kind != command.JobMirror || r.outcome.State == command.JobDone {
 		return err
 	}
-	findEffects(ctx, p, func(ctx context.Context) error {
-		t, err := m.open(ctx, r, &remotecopy.Counter{})
-		if err != nil {
-			return err
-		}
-		defer t.close()
-		return t.SwitchEffects(ctx, p)
-	})
-	return ctx.Err()
-}
-
-// findEffects calls find, and marks the plan as incomplete if that fails. A job outlasts slow and failing
-// stores, so they must not prevent it.
-func findEffects(ctx context.Context, p *command.Plan, find func(context.Context) error) {
-	ctx, cancel := context.WithTimeout(ctx, effectsTimeout)
+	brief, cancel := context.WithTimeout(ctx, switchEffectsTimeout)
 	defer cancel()
-	if err := find(ctx); err != nil && ctx.Err() != nil {
-		p.Unchecked = fmt.Sprintf("the stores could not be compared within %v", effectsTimeout)
-	} else if err != nil {
+	t, err := m.open(brief, r, &remotecopy.Counter{})
+	if err == nil {
+		defer t.close()
+		err = t.SwitchEffects(brief, p)
+	}
+	if err != nil { // A job outlasts slow and failing stores, so they must not prevent the request.
 		p.Unchecked = err.Error()
 	}
+	return ctx.Err()
 }
 
 // movesOutOf reports whether the move r takes keys from the source of a running mirror to other clusters.
@@ -95,4 +84,15 @@ func (r *record) movesOutOf(mirror *record) bool {
 		return slices.ContainsFunc(r.Spec.Keys, func(key string) bool { return mirrored.Contains(from.Prefix + key) })
 	}
 	return mirrored.Overlaps(command.Scope{Prefix: from.Prefix, Except: r.Spec.Except})
+}
+
+// MirrorsFromHere returns the unfinished mirrors that read from this cluster, without their progress.
+func MirrorsFromHere(v command.View) (mirrors []command.Job, _ error) {
+	all, err := readRecords(v)
+	for _, r := range all {
+		if j := (command.Job{JobSpec: r.Spec, State: r.outcome.State}); j.MirrorsFromHere() {
+			mirrors = append(mirrors, j)
+		}
+	}
+	return mirrors, err
 }

@@ -70,15 +70,6 @@ func New(cfg Config) *Manager {
 	return m
 }
 
-// read returns the result of calling fn with a view of the node's state.
-func read[T any](ctx context.Context, n Node, mode command.ReadMode, fn func(command.View) (T, error)) (result T, err error) {
-	_, err = n.Read(ctx, command.ReadOptions{Mode: mode}, func(v command.View) (err error) {
-		result, err = fn(v)
-		return err
-	})
-	return result, err
-}
-
 func (m *Manager) members(ctx context.Context) ([]command.Member, error) {
-	return read(ctx, m.Node, command.ReadStale, command.View.Members)
+	return command.ReadWith(ctx, m.Node, command.ReadStale, command.View.Members)
 }

@@ -27,7 +27,7 @@ func (m *Manager) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		var again <-chan time.Time
 		changed, stop := m.Node.Watch(command.Target{Kind: command.TargetSettings})
-		if records, err := read(ctx, m.Node, command.ReadStale, readRecords); err != nil {
+		if records, err := command.ReadWith(ctx, m.Node, command.ReadStale, readRecords); err != nil {
 			again = time.After(tasklease.ClaimEvery)
 		} else {
 			m.failedMirrors.Store(countFailedMirrors(records))

@@ -27,9 +27,11 @@ type record struct {
 	// Mirror is the ID under which the target stores the mirror.
 	Mirror         string `json:",omitempty"`
 	Paused, Switch bool
-	// StrictSwitch is remotecopy.Mirror.Strict.
+	// StrictSwitch is set unless the switchover's losses are accepted.
 	StrictSwitch bool `json:",omitempty"`
-	// PauseLocks is remotecopy.Mirror.PauseLocks.
+	// KeepLocks is set unless the accepted losses include locks.
+	KeepLocks bool `json:",omitempty"`
+	// PauseLocks is set with Switch. Without it, an earlier release has stored the request, and no losses were accepted.
 	PauseLocks bool `json:",omitempty"`
 	// Replaced is set once a mirror with Spec.Replace has completed its first copy to Consul or etcd.
 	Replaced bool `json:",omitempty"`
@@ -112,7 +114,7 @@ func readRecords(v command.View) (all []*record, err error) {
 }
 
 func (m *Manager) record(ctx context.Context, id string) (*record, error) {
-	return read(ctx, m.Node, command.ReadConsistent, func(v command.View) (*record, error) { return readRecord(v, id) })
+	return command.ReadWith(ctx, m.Node, command.ReadConsistent, func(v command.View) (*record, error) { return readRecord(v, id) })
 }
 
 // newRequest gives the record a new request ID, and returns the setting changes that store the

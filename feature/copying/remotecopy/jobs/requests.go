@@ -27,7 +27,7 @@ func (m *Manager) List(ctx context.Context) ([]command.Job, error) {
 
 // ListWith is like List, but reads in the given mode.
 func (m *Manager) ListWith(ctx context.Context, mode command.ReadMode) ([]command.Job, error) {
-	records, err := read(ctx, m.Node, mode, readRecords)
+	records, err := command.ReadWith(ctx, m.Node, mode, readRecords)
 	if err != nil {
 		return nil, err
 	}
@@ -139,13 +139,12 @@ func (m *Manager) logJob(message string, r *record, args ...any) {
 // prepareNew checks that a new job can be added, removes old completed jobs, and sets r.Mirror if
 // the job is a mirror.
 func (m *Manager) prepareNew(ctx context.Context, r *record) error {
-	all, err := read(ctx, m.Node, command.ReadConsistent, func(v command.View) ([]*record, error) {
+	all, err := command.ReadWith(ctx, m.Node, command.ReadConsistent, func(v command.View) ([]*record, error) {
 		if r.Spec.Kind == command.JobMirror {
 			id := v.Cluster().ID
 			r.Mirror = r.Spec.ID + "@" + id[:min(len(id), 8)]
 		}
-		all, err := readRecords(v)
-		return all, cmp.Or(err, remotecopy.CheckLevel(v))
+		return readRecords(v)
 	})
 	if err != nil {
 		return err
@@ -182,7 +181,7 @@ func (m *Manager) createMirror(ctx context.Context, r *record, t *task) error {
 	if err != nil && err != errChanged && !errors.Is(err, command.ErrOutcomeUnknown) { // the job was definitely not created
 		// Make the target's keys writable again. If this fails, an operator can do it with
 		// "holdfast copy mirrors" at the target.
-		_ = target.Release(ctx, r.Mirror, false)
+		_ = target.Release(ctx, r.Mirror)
 	}
 	return err
 }
@@ -273,10 +272,11 @@ func (m *Manager) Resume(ctx context.Context, by command.Author, id string, rene
 }
 
 // Switch requests the switchover of a mirror. As soon as a comparison finds both sides equal, the
-// mirror makes its target writable for other clients and finishes. strict and pauseLocks are as in remotecopy.Mirror.
-func (m *Manager) Switch(ctx context.Context, id string, strict, pauseLocks bool) (command.Job, error) {
+// mirror makes its target writable for other clients and finishes. The flags accept the effects of the same names.
+func (m *Manager) Switch(ctx context.Context, id string, lifetime, breakLock bool) (command.Job, error) {
 	return m.update(ctx, id, func(r *record) (p command.JobProgress, err error) {
-		r.Paused, r.Switch, r.StrictSwitch, r.PauseLocks = false, true, strict, pauseLocks
+		r.Paused, r.Switch, r.PauseLocks = false, true, true
+		r.StrictSwitch, r.KeepLocks = !lifetime && !breakLock, !breakLock
 		if r.Spec.Kind != command.JobMirror {
 			err = command.ErrInvalidJob.With("job %s is not a mirror", id)
 		}
@@ -285,8 +285,8 @@ func (m *Manager) Switch(ctx context.Context, id string, strict, pauseLocks bool
 }
 
 // End stops a job and deletes it. For a mirror, it first makes the target's keys writable again. If
-// abandon is true, it skips that step and the target stays read-only. pauseLocks is as in command.MirrorSet.
-func (m *Manager) End(ctx context.Context, by command.Author, id string, abandon, pauseLocks bool) error {
+// abandon is true, it skips that step and the target stays read-only.
+func (m *Manager) End(ctx context.Context, by command.Author, id string, abandon bool) error {
 	r, err := m.record(ctx, id)
 	if err != nil {
 		return err
@@ -299,7 +299,7 @@ func (m *Manager) End(ctx context.Context, by command.Author, id string, abandon
 		t, err := m.open(ctx, r, &remotecopy.Counter{})
 		if err == nil {
 			defer t.close()
-			err = remotecopy.AsTarget(t.To[0], r.Mirror).Release(ctx, r.Mirror, pauseLocks)
+			err = remotecopy.AsTarget(t.To[0], r.Mirror).Release(ctx, r.Mirror)
 		}
 		if err != nil {
 			return command.ErrRemote.With("cannot release the target (--force removes the job anyway, but leaves the target's keys read-only): %v", err)

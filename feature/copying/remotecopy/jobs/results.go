@@ -116,7 +116,7 @@ func (m *Manager) Results(ctx context.Context, by command.Author, id, after stri
 	}
 	for _, e := range endpoints(&job.JobSpec) {
 		if e.Local() {
-			if _, err := m.Server(by).Serve(ctx, &remotecopy.Request{Scope: command.Scope{Prefix: e.Prefix, Except: job.Except}, Stale: true}); err != nil {
+			if _, err := m.Server(by).Serve(ctx, &remotecopy.Request{Prefix: e.Prefix, Except: job.Except, Stale: true}); err != nil {
 				return nil, err
 			}
 		}

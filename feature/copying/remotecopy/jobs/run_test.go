@@ -26,7 +26,7 @@ func TestRun_MakesNoCallsAfterItsTokenIsDeleted(t *testing.T) {
 		cancel() // stop the retries
 		return nil, command.ErrForbidden
 	}
-	m := &Manager{Config: Config{Log: hclog.NewNullLogger(), Server: func(command.Author) *remotecopy.Server { return &remotecopy.Server{Who: deleted} }}}
+	m := &Manager{Log: hclog.NewNullLogger(), Server: func(command.Author) *remotecopy.Server { return &remotecopy.Server{Who: deleted} }}
 	task := tasklease.Task{Leader: grantingLeader{}, Eligible: func() bool { return true }}
 	r := &run{m: m, record: &record{Author: command.Author{Accessor: command.UUID{1}}}, lease: task.Acquire(ctx)}
 	err := r.retry(ctx, func() error {
@@ -40,7 +40,7 @@ func TestRun_MakesNoCallsAfterItsTokenIsDeleted(t *testing.T) {
 
 func TestLogOutcome_SaysWhatTheCountsCover(t *testing.T) {
 	var log strings.Builder
-	m := &Manager{Config: Config{Log: hclog.New(&hclog.LoggerOptions{Output: &log})}}
+	m := &Manager{Log: hclog.New(&hclog.LoggerOptions{Output: &log})}
 	r := &run{record: &record{}, began: time.Date(2026, 3, 1, 14, 5, 0, 0, time.UTC)}
 	r.record.Spec.Kind = command.JobMirror
 	m.logOutcome(r, command.JobProgress{State: command.JobDone})

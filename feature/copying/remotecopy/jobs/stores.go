@@ -51,7 +51,7 @@ func (m *Manager) unmatchedExcepts(ctx context.Context, r *record, credentials [
 
 // openWith is like open, given the credentials of each endpoint.
 func (m *Manager) openWith(r *record, credentials []command.Credentials, tally *remotecopy.Counter) (*task, error) {
-	t, author, ownLimit := &task{Task: remotecopy.Task{Spec: r.Spec, Counter: tally, Known: r.Stores}}, r.Author, remotecopy.NewLimit(r.Spec.Rate)
+	t, author, ownLimit := &task{Spec: r.Spec, Counter: tally, Known: r.Stores}, r.Author, remotecopy.NewLimit(r.Spec.Rate)
 	author.Reason, author.Purpose = r.Spec.WriteReason(), r.Spec.WritePurpose()
 	var stores []remotecopy.Store
 	for i, e := range endpoints(&r.Spec) {
