@@ -49,11 +49,21 @@ func TestHTTP2_PassesTheTestsOfHTTP1(t *testing.T) {
 // remote is a client at another host, in virtual time.
 type remote struct {
 	*guarded
-	client *nethttp.Client
-	dials  atomic.Int64
+	listener net.Listener
+	client   *nethttp.Client
+	dials    atomic.Int64
+}
+
+// serve starts the server, and writes the key a. A test must change the server's settings before it calls serve,
+// because the server's background loops read them without a lock.
+func (r *remote) serve() {
+	r.t.Helper()
+	go func() { _ = r.Serve(r.listener) }()
+	r.expect(r.root, "PUT", "/v1/kv/a", strings.NewReader("v"), 200)
 }
 
 // inBothProtocols runs a test against a server with ACLs and the default timeouts, once with each protocol.
+// The test starts the server with remote.serve.
 func inBothProtocols(t *testing.T, test func(t *testing.T, r *remote)) {
 	for _, protocol := range []string{"HTTP1", "HTTP2"} {
 		t.Run(protocol, func(t *testing.T) { withRemote(t, test) })
@@ -70,7 +80,7 @@ func withRemote(t *testing.T, test func(t *testing.T, r *remote)) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		go func() { _ = r.Serve(fromAfar{l}) }()
+		r.listener = fromAfar{l}
 		transport := transportFor(t)
 		transport.DialContext = func(ctx context.Context, _, address string) (net.Conn, error) {
 			r.dials.Add(1)
@@ -88,7 +98,6 @@ func withRemote(t *testing.T, test func(t *testing.T, r *remote)) {
 				t.Errorf("%d connections are still counted", held.Total())
 			}
 		}()
-		r.expect(r.root, "PUT", "/v1/kv/a", strings.NewReader("v"), 200)
 		test(t, r)
 	})
 }
@@ -160,6 +169,7 @@ func (r *remote) block(ctx context.Context, token string, n int) (statuses func(
 func TestBothProtocols_HoldAThousandBlockingQueries(t *testing.T) {
 	inBothProtocols(t, func(t *testing.T, r *remote) {
 		r.openConns.capacity = func() int64 { return 10_000 }
+		r.serve()
 		statuses := r.block(t.Context(), r.root, 1000)
 		time.Sleep(4 * time.Minute) // longer than every timeout
 		r.expect(r.root, "PUT", "/v1/kv/a", strings.NewReader("w"), 200)
@@ -175,6 +185,7 @@ func TestBothProtocols_HoldAThousandBlockingQueries(t *testing.T) {
 func TestBothProtocols_CountRequestsTowardTheShareOfTheirToken(t *testing.T) {
 	inBothProtocols(t, func(t *testing.T, r *remote) {
 		r.openConns.capacity = func() int64 { return 20 }
+		r.serve()
 		const rules = `key_prefix "" { policy = "write" }`
 		greedy, _ := r.token(rules)
 		other, _ := r.token(rules)
@@ -190,6 +201,7 @@ func TestBothProtocols_CountRequestsTowardTheShareOfTheirToken(t *testing.T) {
 func TestBothProtocols_CountRequestsTowardTheLimitOfTheirAddress(t *testing.T) {
 	inBothProtocols(t, func(t *testing.T, r *remote) {
 		r.cfg.Access().PerAddress = 5
+		r.serve()
 		ctx, cancel := context.WithCancel(t.Context())
 		statuses := r.block(ctx, r.root, 5)
 		if h, _ := r.expect(r.root, "GET", "/v1/kv/a", nil, 429); h.Get(headerError) != codeTooManyConns {
@@ -212,6 +224,7 @@ func TestBothProtocols_CountRequestsTowardTheLimitOfTheirAddress(t *testing.T) {
 
 func TestBothProtocols_EndWaitingRequestsOfARevokedToken(t *testing.T) {
 	inBothProtocols(t, func(t *testing.T, r *remote) {
+		r.serve()
 		secret, accessor := r.token(`key_prefix "" { policy = "write" }`)
 		body, records := io.Pipe()
 		defer records.Close()
@@ -231,6 +244,7 @@ func TestBothProtocols_EndWaitingRequestsOfARevokedToken(t *testing.T) {
 func TestBothProtocols_KeepAnIdleFeedOpen(t *testing.T) {
 	inBothProtocols(t, func(t *testing.T, r *remote) {
 		r.cfg.WriteTimeout = heartbeatInterval / 2
+		r.serve()
 		feed := r.open(r.root, "GET", "/v1/changes/?stream", nil)
 		defer feed.Body.Close()
 		time.Sleep(10 * time.Minute) // virtual
@@ -254,6 +268,7 @@ func TestBothProtocols_DropASlowReaderWithoutDelayingOthers(t *testing.T) {
 			ended <- err
 			return err
 		}
+		r.serve()
 		began, unread := time.Now(), r.open(r.root, "GET", "/v1/bulk/", nil)
 		defer unread.Body.Close()
 		time.Sleep(time.Second) // virtual
@@ -277,6 +292,7 @@ func TestBothProtocols_HoldUploadsBackWithoutDelayingOthers(t *testing.T) {
 			}
 			return r.n.apply(c), nil
 		}
+		r.serve()
 		var records strings.Builder
 		for i := range 40 {
 			fmt.Fprintf(&records, `{"key":"k%d","value":"%s"}`, i, strings.Repeat("A", 64<<10))
@@ -303,6 +319,7 @@ func TestBothProtocols_HoldUploadsBackWithoutDelayingOthers(t *testing.T) {
 
 func TestBothProtocols_RejectAStalledBody(t *testing.T) {
 	inBothProtocols(t, func(t *testing.T, r *remote) {
+		r.serve()
 		for _, target := range []string{"/v1/kv/a", "/v1/bulk/"} {
 			body, sender := io.Pipe()
 			go func() { _, _ = io.WriteString(sender, `{"key":`) }()
@@ -318,6 +335,7 @@ func TestBothProtocols_RejectAStalledBody(t *testing.T) {
 
 func TestBothProtocols_RespondToWaitingRequestsAtAShutdown(t *testing.T) {
 	inBothProtocols(t, func(t *testing.T, r *remote) {
+		r.serve()
 		statuses, began := r.block(t.Context(), r.root, 10), time.Now()
 		if err := r.Shutdown(t.Context()); err != nil || time.Since(began) > 2*time.Second {
 			t.Errorf("stopped after %v: %v", time.Since(began), err)
@@ -331,6 +349,7 @@ func TestBothProtocols_RespondToWaitingRequestsAtAShutdown(t *testing.T) {
 // curl 7 drops a response if the stream is reset while it is still sending.
 func TestHTTP2_ReadsTheBodyOfARejectedRequest(t *testing.T) {
 	withRemote(t, func(t *testing.T, r *remote) {
+		r.serve()
 		for token, target := range map[string]string{"unknown": "/v1/kv/a", r.root: "/v1/bulk/"} {
 			began, body := time.Now(), strings.NewReader(strings.Repeat("v", 4*streamWindow))
 			res := r.open(token, "PUT", target, body)

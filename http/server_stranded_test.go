@@ -50,6 +50,7 @@ func TestUnreadyVoter_DismissesOnlyRequestsThatNeedCurrentData(t *testing.T) {
 		{"/v1/kv/a?index=NOW", "Learner", 0},
 	} {
 		inBothProtocols(t, func(t *testing.T, r *remote) {
+			r.serve()
 			r.n.mu.Lock()
 			r.n.records["lock"] = command.Record{Key: "lock", Flags: command.ConsulLockFlags, Session: "holder", ModifyRevision: 1}
 			r.n.mu.Unlock()
@@ -92,18 +93,19 @@ func TestHeartbeats_GoOnlyToClientsThatAskDirectly(t *testing.T) {
 
 func TestBlockingQuery_KeepsWaitingIfItsReadOutlastsAnOutage(t *testing.T) {
 	withRemote(t, func(t *testing.T, r *remote) {
-		r.setReady(false, "Follower")
 		recovered := make(chan struct{})
-		time.AfterFunc(2*strandedAfter+time.Second, func() {
-			r.setReady(true, "Follower")
-			close(recovered)
-		})
 		r.n.read = func(_ context.Context, o command.ReadOptions) error {
 			if o.Mode != command.ReadStale {
 				<-recovered
 			}
 			return nil
 		}
+		r.serve()
+		r.setReady(false, "Follower")
+		time.AfterFunc(2*strandedAfter+time.Second, func() {
+			r.setReady(true, "Follower")
+			close(recovered)
+		})
 		if status := r.finish(t, fmt.Sprint("/v1/kv/a?wait=10s&index=", r.n.revision)); status != 200 {
 			t.Errorf("status %d", status)
 		}

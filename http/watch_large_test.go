@@ -20,6 +20,7 @@ import (
 
 func TestBlockingQueries_OfOneChangeGetWhatTheirOwnTokensMaySee(t *testing.T) {
 	inBothProtocols(t, func(t *testing.T, r *remote) {
+		r.serve()
 		write := func(fill string) {
 			r.expect(r.root, "PUT", "/v1/kv/team/open", strings.NewReader(strings.Repeat(fill, 100<<10)), 200)
 		}
