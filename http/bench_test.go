@@ -10,12 +10,12 @@ import (
 	"net/http/httptest"
 	"runtime"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/guard"
+	"github.com/holdfast-db/holdfast/internal/testutil/cputime"
 )
 
 // instant is a node that does no work, so that benchmarks measure only the API.
@@ -128,7 +128,7 @@ func BenchmarkLoopback(b *testing.B) {
 					b.Fatal(err)
 				}
 				b.ReportAllocs()
-				before := cpuTime()
+				before := cputime.Used()
 				for b.Loop() {
 					if _, err = c.Write(request); err == nil {
 						_, err = io.ReadFull(c, reply[:size])
@@ -137,7 +137,7 @@ func BenchmarkLoopback(b *testing.B) {
 						b.Fatal(err)
 					}
 				}
-				b.ReportMetric(float64((cpuTime()-before).Nanoseconds())/float64(b.N), "cpu-ns/op")
+				b.ReportMetric(float64((cputime.Used()-before).Nanoseconds())/float64(b.N), "cpu-ns/op")
 			})
 		}
 	}
@@ -171,13 +171,6 @@ func memoryInUse() int64 {
 	}
 	runtime.ReadMemStats(&m)
 	return int64(m.HeapAlloc + m.StackInuse)
-}
-
-// cpuTime returns the CPU time that this process has used.
-func cpuTime() time.Duration {
-	var u syscall.Rusage
-	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u)
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
 // BenchmarkBulk measures the parsing of an upload, in bytes of JSON per second.

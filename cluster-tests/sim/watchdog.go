@@ -8,8 +8,9 @@ import (
 	"regexp"
 	"runtime"
 	"strings"
-	"syscall"
 	"time"
+
+	"github.com/holdfast-db/holdfast/internal/testutil/cputime"
 )
 
 // watchdog monitors a run from outside its synctest bubble, where real time passes even if virtual
@@ -39,8 +40,8 @@ func (w *watchdog) watch() (stop func()) {
 				late.Reset(stuckAfter)
 			case <-late.C:
 				all := string(stacks()) // the summary comes last, so that it survives in the tail of a log
-				cpuLimit = cmp.Or(cpuLimit, cpuTime()+time.Minute)
-				if strings.Contains(all, " [runnable") && cpuTime() < cpuLimit {
+				cpuLimit = cmp.Or(cpuLimit, cputime.Used()+time.Minute)
+				if strings.Contains(all, " [runnable") && cputime.Used() < cpuLimit {
 					late.Reset(stuckAfter)
 					continue
 				}
@@ -52,13 +53,6 @@ func (w *watchdog) watch() (stop func()) {
 		}
 	}()
 	return func() { close(done) }
-}
-
-// cpuTime returns the CPU time that this process has used.
-func cpuTime() time.Duration {
-	var usage syscall.Rusage
-	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &usage) // cannot fail with these arguments
-	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 
 // stacks returns the stack traces of all goroutines.

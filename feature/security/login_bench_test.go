@@ -8,13 +8,12 @@ import (
 	"net/http"
 	"runtime"
 	"sync"
-	"syscall"
 	"testing"
-	"time"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/agenttest"
+	"github.com/holdfast-db/holdfast/internal/testutil/cputime"
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 )
 
@@ -55,7 +54,7 @@ func measureLogins(b *testing.B, h *agenttest.Host, logins []client.Login) {
 	var secrets []string
 	c := h.As("")
 	runtime.GC()
-	began := cpuTime(b)
+	began := cputime.Used()
 	for b.Loop() {
 		token, _, err := c.Login(b.Context(), logins[len(secrets)%len(logins)])
 		if err == nil {
@@ -66,20 +65,12 @@ func measureLogins(b *testing.B, h *agenttest.Host, logins []client.Login) {
 		}
 		secrets = append(secrets, token.SecretID)
 	}
-	b.ReportMetric(float64(cpuTime(b)-began)/float64(b.N), "cpu-ns/op")
+	b.ReportMetric(float64(cputime.Used()-began)/float64(b.N), "cpu-ns/op")
 	for _, secret := range secrets {
 		if _, err := h.As(secret).Logout(b.Context()); err != nil {
 			b.Fatal(err)
 		}
 	}
-}
-
-func cpuTime(b *testing.B) time.Duration {
-	var usage syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
-		b.Fatal(err)
-	}
-	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 
 // realTimeWorld returns an empty world whose network has no latency, and whose clients keep their
