@@ -25,7 +25,7 @@ LIST_TESTS = go list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}'
 CLUSTERS   = $$($(LIST_TESTS) ./cluster-tests/... | awk '/cluster-tests\/harness[] ]/ && $$1 !~ /compat$$/ { print $$1 }')
 UNIT       = $$($(LIST_TESTS) ./feature/edges/edge ./feature/recovery ./feature/backup ./feature/security ./feature/copying ./store ./node ./cmd/holdfast/cli/... ./transport ./... | awk '!/cluster-tests\/(harness|sim|compat)[] ]/ { print $$1 }')
 
-test: ## run the quick tests, in at most 8 minutes on two cores; LONG=1 runs all unit tests
+test: ## run the quick tests; LONG=1 runs all unit tests
 	$(LESS_GC) $(TEST) $(if $(LONG),,-short) -p $(WAITERS) $(PART) $(UNIT)
 	$(if $(LONG),,$(LESS_GC) $(TEST) -short -run '^TestSim$$' ./cluster-tests/sim)
 
