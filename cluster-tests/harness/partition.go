@@ -49,15 +49,8 @@ func (c *Cluster) setCut(cut map[*Node][]string) { c.T.Helper(); c.Must(c.SetSwi
 
 // SetSwitches sets the fault switches of all nodes.
 func (c *Cluster) SetSwitches(cut map[*Node][]string) error {
-	c.mu.Lock()
-	c.cut = cut
-	c.mu.Unlock()
-	for _, n := range c.Nodes {
-		tokens := cut[n]
-		// A node reads this file when it starts.
-		if err := os.WriteFile(n.Fault+".cut", switchRequest(tokens), 0o644); err != nil {
-			return err
-		}
+	if err := c.saveCut(cut); err != nil {
+		return err
 	}
 	var wg sync.WaitGroup
 	errs := make([]error, len(c.Nodes))
@@ -71,6 +64,24 @@ func (c *Cluster) SetSwitches(cut map[*Node][]string) error {
 	}
 	wg.Wait()
 	return errors.Join(errs...)
+}
+
+// saveCut records the settings of the fault switches, also in the files that the nodes read when they start.
+// A node may start at any time, so each file is replaced by a rename.
+func (c *Cluster) saveCut(cut map[*Node][]string) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.cut = cut
+	for _, n := range c.Nodes {
+		path := n.Fault + ".cut"
+		if err := os.WriteFile(path+".next", switchRequest(cut[n]), 0o644); err != nil {
+			return err
+		}
+		if err := os.Rename(path+".next", path); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // switchRequest returns the JSON line that tells a fault switch which traffic to drop.
