@@ -18,6 +18,7 @@ type attempts struct {
 	policy  leavePolicy
 	servers []server
 	fixed   bool // the request must not go to any other server
+	renews  bool // the request renews a session
 	queue   netdial.Queue
 	queued  int // the number of servers that are left in queue
 
@@ -44,7 +45,7 @@ func (c *Client) newAttempts(ctx context.Context, r *request) attempts {
 	}
 	queue := netdial.NewQueue(len(servers), int(c.current.Load()), func(i int) string { return netdial.HostPort(&servers[i].base) })
 	return attempts{
-		c: c, policy: policyFor(ctx, r), servers: servers, fixed: fixed,
+		c: c, policy: policyFor(ctx, r), servers: servers, fixed: fixed, renews: isRenewal(r.path),
 		queue: queue, queued: len(servers), mayBeStale: r.defaultMode,
 	}
 }
@@ -77,7 +78,12 @@ func (a *attempts) next(ctx context.Context, try func(server) (wrote bool, err e
 func (a *attempts) takeLater(ctx context.Context) server {
 	next := a.later[0]
 	a.later = a.later[1:]
-	if next.stranded && (a.reconnects > maxReconnects || a.c.endpoint(next.server).reconnect(ctx) == "") {
+	e := a.c.endpoint(next.server)
+	use := e.useForRequests
+	if a.renews {
+		use = e.useForRenewals
+	}
+	if next.stranded && (a.reconnects > maxReconnects || e.reconnect(ctx, use) == "") {
 		next.policy = next.policy.patient()
 	}
 	return next.server

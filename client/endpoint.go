@@ -111,6 +111,18 @@ func (e *endpoint) release(s server, keep bool) {
 	e.spareTimer = time.AfterFunc(spareLife, s.conns.CloseIdleConnections)
 }
 
+// useForRequests is like release, but later requests use the connection at once.
+func (e *endpoint) useForRequests(s server) {
+	e.release(s, true)
+	e.discard(0)
+}
+
+// useForRenewals is like release, but later renewals use the connection at once.
+func (e *endpoint) useForRenewals(s server) {
+	e.renewals.Swap(s.conns).CloseIdleConnections()
+	e.c.shared.discard(e.s)
+}
+
 // takeSpare returns the spare, which the caller then owns, or nil. e.mu must be held.
 func (e *endpoint) takeSpare() *http.Client {
 	spare := e.spare

@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"net/textproto"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -18,7 +17,7 @@ import (
 func (c *Client) doMonitored(s server, req *http.Request) (*http.Response, error) {
 	e := c.endpoint(s)
 	pool := &e.pool
-	if strings.HasPrefix(req.URL.Path, renewalPath) {
+	if isRenewal(req.URL.Path) {
 		pool = &e.renewals
 	}
 	conns := cmp.Or(s.conns, pool.Load())

@@ -284,6 +284,40 @@ func TestTrackers_SearchAgainSoonIfABalancerFirstChoosesTheStrandedNode(t *testi
 	})
 }
 
+// A balancer that alternates sends the connection after a successful search to the stranded node again.
+func TestRenewSession_UsesTheConnectionThatItsSearchHasFound(t *testing.T) {
+	for name, requests := range map[string]int{"plain": 1, "shared": 50} {
+		t.Run(name, func(t *testing.T) {
+			agenttest.Simulate(t, func(w *agenttest.World) {
+				home := w.StartHome(1)
+				withRoutes(w, "", []*agenttest.Host{w.StartLearner("east"), w.StartLearner("west")}, func(r *routes) {
+					c := r.connect("balancer", nil)
+					id, _, err := c.CreateSession(r.ctx, client.Session{TTL: "60s"})
+					r.Must(err)
+					for range requests {
+						_, _, err = c.RenewSession(r.ctx, id)
+						r.Must(err)
+					}
+					w.Cut(r.pool[:1], []*agenttest.Host{home, r.pool[1]})
+					retry.Sleep(r.ctx, resumeLimit)
+					r.spread.Store(true)
+
+					for renewal := range 3 {
+						began, dials := time.Now(), r.dials.Load()
+						if _, _, err := c.RenewSession(r.ctx, id); err != nil || time.Since(began) > time.Second {
+							t.Errorf("renewal %d took %v: %v", renewal, time.Since(began), err)
+						}
+						if opened := r.dials.Load() - dials; renewal > 0 && name == "plain" && opened > 0 {
+							t.Errorf("renewal %d has opened %d connections", renewal, opened)
+						}
+						retry.Sleep(r.ctx, 5*time.Second)
+					}
+				})
+			})
+		})
+	}
+}
+
 // slowConn carries 10 KiB per second.
 type slowConn struct {
 	net.Conn

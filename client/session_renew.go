@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,6 +18,9 @@ const (
 	// nearly all of the TTL is left.
 	firstRenewalDelay = 250 * time.Millisecond
 )
+
+// isRenewal reports whether a request to path renews a session.
+func isRenewal(path string) bool { return strings.HasPrefix(path, renewalPath) }
 
 // renewPeriodically renews the session of the lock on key until ctx is done, and then returns nil. It returns
 // ErrSessionNotFound if the session no longer exists. It retries temporary errors until ttl

@@ -45,7 +45,7 @@ func (m *monitor) findsReadyNode(ctx context.Context) bool {
 		searches.Go(func() {
 			var node string
 			if m.own.s.is(s) {
-				node = m.own.reconnect(ctx)
+				node = m.own.reconnect(ctx, m.own.useForRequests)
 			} else {
 				node = m.c.readyNode(ctx, s)
 			}
@@ -60,9 +60,9 @@ func (m *monitor) findsReadyNode(ctx context.Context) bool {
 }
 
 // reconnect looks for a node with a leader at the endpoint's address, on new connections. It returns the node's
-// name, or "", and leaves the connection for the next request. Concurrent callers share a search, and
+// name, or "", and passes the connection to use. Concurrent callers share a search, and
 // later searches during the same outage are rare and short.
-func (e *endpoint) reconnect(ctx context.Context) (node string) {
+func (e *endpoint) reconnect(ctx context.Context, use func(server)) (node string) {
 	asked := time.Now()
 	var last searchResult
 	select {
@@ -83,10 +83,11 @@ func (e *endpoint) reconnect(ctx context.Context) (node string) {
 	for ; tries > 0 && node == ""; tries-- {
 		s := e.aside()
 		node = e.c.readyNode(limited, s)
-		e.release(s, node != "")
-	}
-	if node != "" {
-		e.discard(0)
+		if node != "" {
+			use(s)
+		} else {
+			e.release(s, false)
+		}
 	}
 	if ctx.Err() == nil {
 		last = searchResult{node, time.Now()}

@@ -110,7 +110,8 @@ func (f *tracker) leavesStale(ctx context.Context, m Meta) bool {
 	servers := *f.c.servers.Load()
 	own := slices.IndexFunc(servers, server{serverID: serverID{m.Address, m.nth}}.is)
 	if own >= 0 && f.awaited == 0 && f.reconnects < maxReconnects { // The address may be that of a load balancer.
-		if node := f.c.endpoint(servers[own]).reconnect(ctx); node != "" && node != m.Node {
+		e := f.c.endpoint(servers[own])
+		if node := e.reconnect(ctx, e.useForRequests); node != "" && node != m.Node {
 			f.reconnects++
 			return true
 		}
