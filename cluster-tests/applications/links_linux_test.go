@@ -19,8 +19,10 @@ const (
 	// patientRelease has a client that waits for its timeouts, and so is hardly affected by a bad link.
 	patientRelease = "86617af0"
 	largeValue     = 500_000
-	// maxCost limits the bytes on the link for each byte of a large value.
-	maxCost = 1.2
+	// maxCost limits the bytes on the link for each byte of a large value, so that none of the four transfers is repeated.
+	// They cost 1.09 with their headers, and five would cost 1.36. Pings and renewals on new connections add 0.02 to 0.12,
+	// depending on which packets the full queue drops.
+	maxCost = 1.3
 )
 
 // badLink is a link on which no request should fail.
