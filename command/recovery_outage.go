@@ -8,9 +8,9 @@ import (
 
 // Outage is a gap between two terms of leadership, in which the cluster has committed nothing.
 //
-// After a revert of all voters' disks, the lost history lies inside what the cluster takes for an
-// outage. A replica with a write from that time is thus recognized even after its revision has been
-// compacted, when lineages can no longer be compared.
+// If all voters' disks are reverted, the cluster forgets its latest writes, and records their time as an outage.
+// A replica whose last write falls within an outage therefore holds lost history. This check still works after
+// the replica's revision has been compacted, when lineages can no longer be compared.
 type Outage struct {
 	// Revision is the last revision before the gap.
 	Revision uint64 `json:"revision"`

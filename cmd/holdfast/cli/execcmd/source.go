@@ -225,8 +225,8 @@ func (s *envSource) recordsAt(ctx context.Context, views []*client.CacheView, re
 	})
 }
 
-// checkEmpty returns an error if all prefixes are empty at the start, or if one that had keys then has lost them all.
-// A prefix that is empty at the start may be meant for optional overrides.
+// checkEmpty guards against running the command without its keys. At the start, at least one prefix must have keys.
+// Later, such a prefix must not become empty, except by a rollout's rollback. The others are optional overrides.
 func (s *envSource) checkEmpty(ctx context.Context, records []iter.Seq[command.Record], revision uint64) error {
 	counts := make([]int, len(records))
 	for i, prefix := range s.flags.prefixes {
