@@ -24,6 +24,7 @@ type attempts struct {
 
 	later      []laterAttempt
 	reconnects int
+	detour     detour
 
 	// A default read that was withheld from a learner is served by a node without a leader instead.
 	mayBeStale, withheld bool
@@ -83,7 +84,7 @@ func (a *attempts) takeLater(ctx context.Context) server {
 	if a.renews {
 		use = e.useForRenewals
 	}
-	if next.stranded && (a.reconnects > maxReconnects || e.reconnect(ctx, use) == "") {
+	if next.stranded && a.detour.next(ctx, e, use) == "" {
 		next.policy = next.policy.patient()
 	}
 	return next.server

@@ -182,7 +182,7 @@ func TestClient_LeavesAFrozenNodeOverASlowLink(t *testing.T) {
 // The proxy passes no heartbeats, and no health check gets through the queue in front of its first address.
 func TestPut_UploadIsASignOfLife(t *testing.T) {
 	atVotersAndEdges(t, "proxy", func(r *routes) {
-		r.proxy()
+		proxy := r.proxy(r.checkedChoice, true)
 		c, err := client.New(client.Config{Addresses: []string{"first:80", "second:80"}})
 		r.Must(err)
 		var congested atomic.Bool
@@ -191,7 +191,7 @@ func TestPut_UploadIsASignOfLife(t *testing.T) {
 				<-ctx.Done()
 				return nil, ctx.Err()
 			}
-			conn, err := r.host.Dial(ctx, "app:80")
+			conn, err := r.host.Dial(ctx, proxy)
 			if address == "first:80" {
 				conn = slowConn{conn, r.ctx}
 			}
@@ -238,7 +238,6 @@ func TestTrackers_HoldNoIdleConnectionsToOtherServers(t *testing.T) {
 
 func TestFollow_IsQuietOnAnEmptyPrefixBehindAProxy(t *testing.T) {
 	atVotersAndEdges(t, "proxy", func(r *routes) {
-		r.proxy()
 		var mu sync.Mutex
 		var sizes []int
 		go r.connect("proxy", nil).Follow(r.ctx, "empty/", func(l *client.Listing) error {

@@ -38,6 +38,7 @@ type routes struct {
 	dials  atomic.Int64
 	open   atomic.Int64 // connections of the clients
 
+	proxies atomic.Int64
 	refuses atomic.Bool // new connections fail
 }
 
@@ -78,21 +79,31 @@ func (r *routes) balancer() func() (address string) {
 	}
 }
 
-// proxy starts an HTTP proxy that sends new requests to the second node once spread is set.
-func (r *routes) proxy() {
-	l, err := r.host.Listen("app:80")
+// checkedChoice is the choice of a load balancer whose health checks drop the first node once spread is set.
+func (r *routes) checkedChoice() (address string) {
+	if r.spread.Load() {
+		return r.pool[1].Config.HTTP
+	}
+	return r.pool[0].Config.HTTP
+}
+
+// proxy starts an HTTP proxy that chooses a node for each request, and returns its address.
+func (r *routes) proxy(choose func() (address string), upgrades bool) string {
+	address := fmt.Sprint("app:", 8000+r.proxies.Add(1))
+	l, err := r.host.Listen(address)
 	r.Must(err)
 	proxy := &httputil.ReverseProxy{
 		Rewrite: func(req *httputil.ProxyRequest) {
-			req.SetURL(&url.URL{Scheme: "http", Host: r.pool[0].Config.HTTP})
-			if r.spread.Load() {
-				req.Out.URL.Host = r.pool[1].Config.HTTP
+			req.SetURL(&url.URL{Scheme: "http", Host: choose()})
+			if !upgrades {
+				req.Out.Header.Del("Upgrade")
 			}
 		},
 		Transport: &http.Transport{DialContext: func(ctx context.Context, _, address string) (net.Conn, error) { return r.host.Dial(ctx, address) }},
 		ErrorLog:  log.New(io.Discard, "", 0),
 	}
 	go func() { _ = http.Serve(l, proxy) }()
+	return address
 }
 
 func (r *routes) connect(route string, onHealth func(client.FollowerHealth)) *client.Client {
@@ -102,8 +113,13 @@ func (r *routes) connect(route string, onHealth func(client.FollowerHealth)) *cl
 	for i, h := range r.pool {
 		ips, listed = append(ips, net.IPAddr{IP: net.IP{192, 0, 2, byte(i)}}), append(listed, h.Config.HTTP)
 	}
-	if route == "list" {
+	switch route {
+	case "list":
 		addresses = listed
+	case "proxy":
+		addresses = []string{r.proxy(r.checkedChoice, true)}
+	case "nginx":
+		addresses = []string{r.proxy(r.balancer(), false)}
 	}
 	c, err := client.New(client.Config{Addresses: addresses, OnHealth: onHealth})
 	r.Must(err)
@@ -173,7 +189,6 @@ func TestClient_ResumesByEveryRoute(t *testing.T) {
 }
 
 func (r *routes) expectResumption(fault, route string) {
-	r.proxy()
 	lacking := r.follow(route, nil)
 	lock, err := r.connect(route, nil).Lock(r.ctx, "lock", client.LockOptions{})
 	r.Must(err)
@@ -312,6 +327,46 @@ func TestRenewSession_UsesTheConnectionThatItsSearchHasFound(t *testing.T) {
 						}
 						retry.Sleep(r.ctx, 5*time.Second)
 					}
+				})
+			})
+		})
+	}
+}
+
+// A search for a working node takes that node's turn, so the next request goes to a stranded one again.
+func TestClient_ResumesThroughARoundRobinProxy(t *testing.T) {
+	const route = "nginx"
+	for _, sites := range [][]string{{"east", "west"}, {"east", "west", "north"}} {
+		t.Run(fmt.Sprint(len(sites), " nodes"), func(t *testing.T) {
+			agenttest.Simulate(t, func(w *agenttest.World) {
+				home := w.StartHome(1)
+				home.Put("app/k", "old")
+				var pool []*agenttest.Host
+				for _, site := range sites {
+					pool = append(pool, w.StartLearner(site))
+				}
+				withRoutes(w, "", pool, func(r *routes) {
+					lacking, writer := r.follow(route, nil), r.connect(route, nil)
+					lock, err := r.connect(route, nil).Lock(r.ctx, "lock", client.LockOptions{})
+					r.Must(err)
+					w.Within(time.Second, "the trackers start", func() bool { return len(lacking("old")) == 0 })
+					last := len(pool) - 1
+					w.Cut(pool[:last], []*agenttest.Host{home, pool[last]})
+					r.spread.Store(true)
+					retry.Sleep(r.ctx, resumeLimit)
+
+					for i := range 10 {
+						value, began := fmt.Sprint(i), time.Now()
+						if _, _, err := writer.Put(r.ctx, "app/k", []byte(value)); err != nil || time.Since(began) > time.Second {
+							t.Errorf("write %d took %v: %v", i, time.Since(began), err)
+							home.Put("app/k", value)
+						}
+						retry.Sleep(r.ctx, resumeLimit)
+						if kinds := lacking(value); len(kinds) > 0 {
+							t.Errorf("%v lack write %d", kinds, i)
+						}
+					}
+					r.Must(lock.Unlock(r.ctx))
 				})
 			})
 		})

@@ -18,6 +18,8 @@ const (
 	maxReconnects = 5
 	// laterReconnects replaces it if those have not helped. With one, a balancer that alternates could always choose wrongly.
 	laterReconnects = 2
+	// maxRepeats is how often a request is repeated at an address that also leads to a working node.
+	maxRepeats = 3 * maxReconnects
 	// outageMemory is how long the client remembers that those connections have not helped.
 	outageMemory = time.Minute
 	// strandedPoll is how often a monitor looks whether the node is stranded.
@@ -57,6 +59,32 @@ func (m *monitor) findsReadyNode(ctx context.Context) bool {
 	}
 	searches.Wait()
 	return found.Load()
+}
+
+// detour leads one request past the stranded nodes behind a load balancer. The zero value has made no repeat.
+type detour struct {
+	repeats int
+	last    time.Time // when the last repeat began
+	node    string    // the result of the last search
+}
+
+// next prepares a repeat at e, and returns the working node that it may reach, or "" if a repeat would not help.
+//
+// A search finds a connection to that node. But an HTTP proxy chooses a node for each request, and in a round robin the search
+// has just taken the working node's turn. So several repeats follow each search, the later ones on new connections.
+func (d *detour) next(ctx context.Context, e *endpoint, use func(server)) (node string) {
+	switch {
+	case d.repeats == maxRepeats:
+		return ""
+	case d.repeats%maxReconnects == 0:
+		d.node = e.reconnect(ctx, use)
+	default:
+		e.discard(time.Since(d.last)) // unless a concurrent request has done so
+	}
+	if d.node != "" {
+		d.repeats, d.last = d.repeats+1, time.Now()
+	}
+	return d.node
 }
 
 // reconnect looks for a node with a leader at the endpoint's address, on new connections. It returns the node's

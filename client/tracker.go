@@ -41,7 +41,7 @@ type tracker struct {
 	failures   int  // consecutive
 	stale      bool // the last response that was used came from a stale node
 	nextSearch time.Time
-	reconnects int    // since the last response that was used
+	detour     detour // of the current request
 	stopSurvey func() // nil until the survey has started
 }
 
@@ -67,7 +67,7 @@ func (m Meta) freshAsOf(sent time.Time) time.Time {
 
 // succeeded records that the tracker has used a response.
 func (f *tracker) succeeded(m Meta) {
-	f.failures, f.reconnects, f.stale = 0, 0, m.isStale()
+	f.failures, f.detour, f.stale = 0, detour{}, m.isStale()
 	f.c.followed.LoadOrStore(m.Address, true)
 	if f.stopSurvey == nil && len(*f.c.servers.Load()) > 1 && f.c.cluster.isKnown() {
 		ctx, cancel := context.WithCancel(context.Background())
@@ -105,14 +105,14 @@ func (f *tracker) close() {
 // leavesStale moves the client to a fresher node if m comes from a stale or stranded one, and reports whether it did.
 func (f *tracker) leavesStale(ctx context.Context, m Meta) bool {
 	if (!m.isStale() && !m.stranded) || time.Now().Before(f.nextSearch) {
+		f.detour = detour{}
 		return false
 	}
 	servers := *f.c.servers.Load()
 	own := slices.IndexFunc(servers, server{serverID: serverID{m.Address, m.nth}}.is)
-	if own >= 0 && f.awaited == 0 && f.reconnects < maxReconnects { // The address may be that of a load balancer.
+	if own >= 0 && f.awaited == 0 { // The address may be that of a load balancer.
 		e := f.c.endpoint(servers[own])
-		if node := e.reconnect(ctx, e.useForRequests); node != "" && node != m.Node {
-			f.reconnects++
+		if node := f.detour.next(ctx, e, e.useForRequests); node != "" && node != m.Node {
 			return true
 		}
 	}
