@@ -38,8 +38,8 @@ type routes struct {
 	dials  atomic.Int64
 	open   atomic.Int64 // connections of the clients
 
-	proxies atomic.Int64
-	refuses atomic.Bool // new connections fail
+	proxies atomic.Int64 // counts the proxies, so that each gets its own port
+	refuses atomic.Bool  // new connections fail
 }
 
 // countedConn is a connection that routes.open counts.
@@ -79,7 +79,7 @@ func (r *routes) balancer() func() (address string) {
 	}
 }
 
-// checkedChoice is the choice of a load balancer whose health checks drop the first node once spread is set.
+// checkedChoice returns the first node, or the second once spread is set, as a load balancer with health checks would.
 func (r *routes) checkedChoice() (address string) {
 	if r.spread.Load() {
 		return r.pool[1].Config.HTTP
@@ -88,6 +88,7 @@ func (r *routes) checkedChoice() (address string) {
 }
 
 // proxy starts an HTTP proxy that chooses a node for each request, and returns its address.
+// Unless upgrades is set, it drops the Upgrade header, as nginx does, so clients cannot share a connection.
 func (r *routes) proxy(choose func() (address string), upgrades bool) string {
 	address := fmt.Sprint("app:", 8000+r.proxies.Add(1))
 	l, err := r.host.Listen(address)
@@ -333,7 +334,7 @@ func TestRenewSession_UsesTheConnectionThatItsSearchHasFound(t *testing.T) {
 	}
 }
 
-// A search for a working node takes that node's turn, so the next request goes to a stranded one again.
+// Once the client's search has reached the working node, a round-robin proxy sends the next request to a stranded one.
 func TestClient_ResumesThroughARoundRobinProxy(t *testing.T) {
 	const route = "nginx"
 	for _, sites := range [][]string{{"east", "west"}, {"east", "west", "north"}} {

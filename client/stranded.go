@@ -18,7 +18,7 @@ const (
 	maxReconnects = 5
 	// laterReconnects replaces it if those have not helped. With one, a balancer that alternates could always choose wrongly.
 	laterReconnects = 2
-	// maxRepeats is how often a request is repeated at an address that also leads to a working node.
+	// maxRepeats limits the retries of a request at a load balancer that has both stranded and working nodes.
 	maxRepeats = 3 * maxReconnects
 	// outageMemory is how long the client remembers that those connections have not helped.
 	outageMemory = time.Minute
@@ -61,17 +61,19 @@ func (m *monitor) findsReadyNode(ctx context.Context) bool {
 	return found.Load()
 }
 
-// detour leads one request past the stranded nodes behind a load balancer. The zero value has made no repeat.
+// detour tracks the retries of a request that a load balancer has sent to a stranded node. The zero value is ready to use.
 type detour struct {
 	repeats int
-	last    time.Time // when the last repeat began
+	last    time.Time // when the last retry began
 	node    string    // the result of the last search
 }
 
-// next prepares a repeat at e, and returns the working node that it may reach, or "" if a repeat would not help.
+// next prepares the connections of e for a retry. It returns the name of a working node behind that address, or "" if
+// it has found none or the retries are used up.
 //
-// A search finds a connection to that node. But an HTTP proxy chooses a node for each request, and in a round robin the search
-// has just taken the working node's turn. So several repeats follow each search, the later ones on new connections.
+// The first retry uses the connection on which reconnect has found that node, which is enough for a TCP load balancer.
+// A round-robin HTTP proxy, however, sends the request after that search to the next node, which may be stranded.
+// Each search is therefore followed by several retries, the later ones on new connections.
 func (d *detour) next(ctx context.Context, e *endpoint, use func(server)) (node string) {
 	switch {
 	case d.repeats == maxRepeats:

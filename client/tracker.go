@@ -110,7 +110,8 @@ func (f *tracker) leavesStale(ctx context.Context, m Meta) bool {
 	}
 	servers := *f.c.servers.Load()
 	own := slices.IndexFunc(servers, server{serverID: serverID{m.Address, m.nth}}.is)
-	if own >= 0 && f.awaited == 0 { // The address may be that of a load balancer.
+	// Try the same address first, because a load balancer may have a fresher node behind it.
+	if own >= 0 && f.awaited == 0 {
 		e := f.c.endpoint(servers[own])
 		if node := f.detour.next(ctx, e, e.useForRequests); node != "" && node != m.Node {
 			return true

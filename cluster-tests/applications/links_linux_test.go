@@ -19,9 +19,9 @@ const (
 	// patientRelease has a client that waits for its timeouts, and so is hardly affected by a bad link.
 	patientRelease = "86617af0"
 	largeValue     = 500_000
-	// maxCost limits the bytes on the link for each byte of a large value, so that none of the four transfers is repeated.
-	// They cost 1.09 with their headers, and five would cost 1.36. Pings and renewals on new connections add 0.02 to 0.12,
-	// depending on which packets the full queue drops.
+	// maxCost limits the bytes on the link for each byte of a large value, to detect a repeated transfer.
+	// Two writes and two reads cost 1.09 with their headers, and a fifth transfer would raise that to 1.36. Pings and
+	// session renewals on new connections add 0.02 to 0.12, depending on which packets the link drops.
 	maxCost = 1.3
 )
 

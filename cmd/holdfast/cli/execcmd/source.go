@@ -226,7 +226,8 @@ func (s *envSource) recordsAt(ctx context.Context, views []*client.CacheView, re
 }
 
 // checkEmpty guards against running the command without its keys. At the start, at least one prefix must have keys.
-// Later, such a prefix must not become empty, except by a rollout's rollback. The others are optional overrides.
+// A prefix that had keys at the start must not become empty, except by a rollout's rollback. A prefix that was empty
+// at the start counts as optional.
 func (s *envSource) checkEmpty(ctx context.Context, records []iter.Seq[command.Record], revision uint64) error {
 	counts := make([]int, len(records))
 	for i, prefix := range s.flags.prefixes {
