@@ -45,6 +45,8 @@ func (instantView) BorrowValues() {}
 
 func (instantView) Cluster() command.Cluster { return command.Cluster{} }
 
+func (instantView) Settings(string, string, func(command.Setting) bool) error { return nil }
+
 func (v instantView) Get(string) (command.Record, error) { return v.n.record, nil }
 
 // sink is a ResponseWriter that discards the body. Its only cost is the header map.

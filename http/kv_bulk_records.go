@@ -1,9 +1,11 @@
 package http
 
 import (
+	"bufio"
 	"bytes"
 	"encoding/base64"
 	"encoding/json/jsontext"
+	"errors"
 	"io"
 	"slices"
 	"strconv"
@@ -11,6 +13,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
+	"github.com/holdfast-db/holdfast/internal/util/jsondec"
 )
 
 // pair is one record of a bulk upload. encoding/json matches its field names case-insensitively,
@@ -47,28 +50,46 @@ func misspelledValue(object []byte) (name string, found bool) {
 	return name, found
 }
 
-// recordReader reads the records of a bulk upload from either one JSON array or a sequence of JSON
-// objects. It finds the end of each object before decoding it, so that no record can exceed the
-// memory limit.
+// recordReader reads the records of a bulk upload from either one JSON array or a sequence of JSON objects.
 type recordReader struct {
-	r   io.Reader
-	max int // maximum size of a record in bytes
+	body recordBody
+	in   *bufio.Reader     // reads body in large blocks, because the decoder asks for only 4 KiB at a time
+	dec  *jsontext.Decoder // reads in
 
-	// beforeRead is called before each read from r, which may block.
-	beforeRead func()
-
-	buf        []byte
-	start, end int // buf[start:end] has not been parsed yet
-	marked     int // bytes of a byte-order mark that were skipped
-	begun      bool
-	array      bool // the input is one JSON array
-	closed     bool // the array has ended
-	separated  bool // a comma came after the last element
-	elements   int
+	begun bool
+	array bool // the input is one JSON array
 }
 
 func newRecordReader(r io.Reader, limit int64, beforeRead func()) *recordReader {
-	return &recordReader{r: r, max: int(limit), beforeRead: beforeRead, buf: make([]byte, 64<<10)}
+	rr := &recordReader{}
+	rr.in = bufio.NewReaderSize(&rr.body, 64<<10)
+	rr.dec = jsontext.NewDecoder(rr.in, jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true)) // next checks both
+	rr.body = recordBody{r: r, dec: rr.dec, max: limit, beforeRead: beforeRead}
+	return rr
+}
+
+// recordBody is the body of a bulk upload. It limits the size of a record, all of which the decoder holds in memory.
+type recordBody struct {
+	r          io.Reader
+	dec        *jsontext.Decoder
+	max        int64  // maximum size of a record in bytes, with the white space before it
+	beforeRead func() // is called before each read from r, which may block
+
+	read int64
+	err  error // is final, because bufio and the decoder would read again after an error
+}
+
+func (b *recordBody) Read(p []byte) (n int, _ error) {
+	switch {
+	case b.err != nil:
+	case b.read-b.dec.InputOffset() > b.max:
+		b.err = TooLarge("the record is too large (more than "+strconv.FormatInt(b.max, 10)+" bytes of JSON)", hintMaxValue)
+	default:
+		b.beforeRead()
+		n, b.err = b.r.Read(p)
+		b.read += int64(n)
+	}
+	return n, b.err
 }
 
 // next returns the next record, or io.EOF at the end of well-formed input.
@@ -99,145 +120,55 @@ func (rr *recordReader) next() (p pair, err error) {
 
 // scanPair is like scanTxn, for a record in the form that exports and the Go client write.
 func scanPair(object []byte) (p pair, ok bool) {
-	s, value := txnScanner{object}, ""
+	s := txnScanner{object}
 	ok = s.skip(`{"key":`) && s.text(&p.Key)
 	ok = ok && s.skip(`,"flags":`) && s.number(&p.Flags)
-	ok = ok && s.skip(`,"value":`) && s.text(&value)
+	ok = ok && s.skip(`,"value":`) && s.base64(&p.Value)
 	ok = ok && (!s.skip(`,"ttl":`) || s.text(&p.TTL)) && string(s.left) == "}"
-	var err error
-	p.Value, err = base64.StdEncoding.DecodeString(value)
-	return p, ok && err == nil
+	return p, ok
 }
 
-// object returns the bytes of the next JSON object, valid until the next call.
+// base64 decodes a string without copying it first. The length reveals a line break, which package base64 skips and JSON forbids.
+func (s *txnScanner) base64(into *[]byte) bool {
+	opened := s.skip(`"`)
+	text, rest, closed := bytes.Cut(s.left, []byte(`"`))
+	value, err := base64.StdEncoding.AppendDecode([]byte{}, text)
+	*into, s.left = value, rest
+	return opened && closed && err == nil && base64.StdEncoding.EncodedLen(len(value)) == len(text)
+}
+
+// object returns the JSON of the next record, valid until the next call.
 func (rr *recordReader) object() ([]byte, error) {
-	for {
-		c, err := rr.peek()
-		switch {
-		case err == io.EOF:
-			if rr.array && !rr.closed {
-				return nil, BadRequest("the input ends before the array is closed")
-			}
-			return nil, io.EOF
-		case err != nil:
-			return nil, err
-		case rr.closed:
-			return nil, BadRequest("unexpected data after the end of the array")
-		case !rr.begun && rr.marked < len(byteOrderMark) && c == byteOrderMark[rr.marked]:
-			rr.marked++
-			rr.start++
-			continue
-		case c == '[' && !rr.begun:
-			rr.begun, rr.array = true, true
-			rr.start++
-			continue
-		case c == ']' && rr.array && (rr.elements == 0 || !rr.separated):
-			rr.closed = true
-			rr.start++
-			continue
-		case c == ',' && rr.array && rr.elements > 0 && !rr.separated:
-			rr.separated = true
-			rr.start++
-			continue
-		case c == '{' && (!rr.array || rr.elements == 0 || rr.separated):
-			rr.begun, rr.separated = true, false
-			rr.elements++
-			return rr.readObject()
-		default:
-			return nil, BadRequest("expected a JSON object, found " + strconv.QuoteRune(rune(c)))
+	if !rr.begun {
+		if start, _ := rr.in.Peek(len(byteOrderMark)); bytes.Equal(start, byteOrderMark) {
+			_, _ = rr.in.Discard(len(start))
+		}
+		rr.begun, rr.array = true, rr.dec.PeekKind() == '['
+		if rr.array {
+			_, _ = rr.dec.ReadToken()
 		}
 	}
-}
+	next := rr.dec.PeekKind()
+	if next == ']' && rr.array {
+		_, _ = rr.dec.ReadToken()
+		if _, err := rr.dec.ReadToken(); err != nil && errors.Is(err, rr.body.err) {
+			return nil, rr.body.err
+		}
+		return nil, BadRequest("unexpected data after the end of the array")
+	}
 
-// peek skips white space and returns the next byte without consuming it.
-func (rr *recordReader) peek() (byte, error) {
-	for {
-		for ; rr.start < rr.end; rr.start++ {
-			switch c := rr.buf[rr.start]; c {
-			case ' ', '\t', '\r', '\n':
-			default:
-				return c, nil
-			}
-		}
-		if err := rr.fill(); err != nil {
-			return 0, err
-		}
+	object, err := rr.dec.ReadValue()
+	switch {
+	case err == nil:
+		return object, nil
+	case errors.Is(err, rr.body.err): // also io.EOF after the last record
+		return nil, rr.body.err
+	case !errors.Is(err, io.ErrUnexpectedEOF):
+		return nil, BadRequest("cannot decode the record: " + jsondec.Explain(err).Error())
+	case rr.array && next != '{':
+		return nil, BadRequest("the input ends before the array is closed")
 	}
-}
-
-// readObject consumes and returns one object, from the opening brace at rr.start to the matching
-// closing brace.
-func (rr *recordReader) readObject() ([]byte, error) {
-	var (
-		depth   int
-		quoted  bool
-		escaped bool
-	)
-	for i := 0; ; {
-		for ; rr.start+i < rr.end; i++ {
-			c := rr.buf[rr.start+i]
-			switch {
-			case escaped:
-				escaped = false
-			case quoted:
-				if c == '\\' {
-					escaped = true
-				} else if c == '"' {
-					quoted = false
-				} else {
-					i += plainLen(rr.buf[rr.start+i:rr.end]) - 1
-				}
-			case c == '"':
-				quoted = true
-			case c == '{':
-				depth++
-			case c == '}':
-				if depth--; depth == 0 {
-					object := rr.buf[rr.start : rr.start+i+1]
-					rr.start += i + 1
-					return object, nil
-				}
-			}
-		}
-
-		if i > rr.max {
-			return nil, TooLarge("the record is too large (more than "+strconv.Itoa(rr.max)+" bytes of JSON)", hintMaxValue)
-		}
-		if err := rr.fill(); err == io.EOF {
-			return nil, BadRequest("the input ends in the middle of the record")
-		} else if err != nil {
-			return nil, err
-		}
-	}
-}
-
-// plainLen returns the number of bytes before the first quote or backslash in b.
-func plainLen(b []byte) int {
-	if i := bytes.IndexByte(b, '"'); i >= 0 {
-		b = b[:i]
-	}
-	if i := bytes.IndexByte(b, '\\'); i >= 0 {
-		b = b[:i]
-	}
-	return len(b)
-}
-
-// fill reads more input into the buffer, and keeps the bytes that have not been parsed yet.
-func (rr *recordReader) fill() error {
-	if rr.start > 0 {
-		rr.end = copy(rr.buf, rr.buf[rr.start:rr.end])
-		rr.start = 0
-	}
-	if rr.end == len(rr.buf) {
-		rr.buf = append(rr.buf, make([]byte, len(rr.buf))...)
-	}
-	rr.beforeRead()
-	n, err := rr.r.Read(rr.buf[rr.end:])
-	rr.end += n
-	if n > 0 {
-		return nil
-	}
-	return err
+	return nil, BadRequest("the input ends in the middle of the record")
 }
 
 // appendPair appends a record in the format of `consul kv export`.

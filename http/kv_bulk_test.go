@@ -111,8 +111,8 @@ func TestPutBulk_RejectsInvalidRecords(t *testing.T) {
 		{`{"key":"a/../b"}`, 400, `Record 1 ("a/../b"): Invalid key`, codeBadRequest},
 		{`{"key":"a\u0000"}`, 400, `Record 1 ("a\x00"): Invalid key: control`, codeBadRequest},
 		{`{"key":"` + strings.Repeat("k", 2049) + `"}`, 400, `Record 1 ("kkkk`, codeBadRequest},
-		{`{"key":"a","value":"not base64"}`, 400, `Record 1: cannot decode the record: value: string where a base64 string is expected`, codeBadRequest},
-		{`{"key":"a","value":"aGVsbG8"}`, 400, `Record 1: cannot decode the record: value: string where a base64 string is expected`, codeBadRequest},
+		{`{"key":"a","value":"not base64"}`, 400, `Record 1: cannot decode the record: value: the string is not valid base64`, codeBadRequest},
+		{`{"key":"a","value":"aGVsbG8"}`, 400, `Record 1: cannot decode the record: value: the string is not valid base64`, codeBadRequest},
 		{`{"key":"a","flags":-1}`, 400, `Record 1: cannot decode the record`, codeBadRequest},
 		{`{"key":"a","flags":1.5}`, 400, `Record 1: cannot decode the record`, codeBadRequest},
 		{`{"key":"a","ns":1,}`, 400, `Record 1: cannot decode the record`, codeBadRequest},
@@ -122,13 +122,15 @@ func TestPutBulk_RejectsInvalidRecords(t *testing.T) {
 		{`{"key":"a","value":"` + strings.Repeat("x", 300_000), 413, `Record 1: the record is too large`, codeTooLarge},
 		{`{"key":"a"`, 400, `Record 1: the input ends in the middle of the record`, codeBadRequest},
 		{`[{"key":"a"}`, 0, `the input ends before the array is closed`, codeBadRequest},
-		{`[{"key":"a"},]`, 0, `Record 2: expected a JSON object, found ']'`, codeBadRequest},
-		{`[{"key":"a"}{"key":"b"}]`, 0, `Record 2: expected a JSON object, found '{'`, codeBadRequest},
-		{`[,{"key":"a"}]`, 400, `Record 1: expected a JSON object, found ','`, codeBadRequest},
+		{`[{"key":"a"},]`, 0, `Record 2: cannot decode the record: invalid character ',' at start of value (byte 13)`, codeBadRequest},
+		{`[{"key":"a"}{"key":"b"}]`, 0, `Record 2: cannot decode the record: invalid character '{' after array element`, codeBadRequest},
+		{`[,{"key":"a"}]`, 400, `Record 1: cannot decode the record: invalid character ','`, codeBadRequest},
 		{`[{"key":"a"}] x`, 0, `Record 2: unexpected data after the end of the array`, codeBadRequest},
-		{`["a"]`, 400, `Record 1: expected a JSON object, found '"'`, codeBadRequest},
-		{`key,value`, 400, `Record 1: expected a JSON object, found 'k'`, codeBadRequest},
-		{`{"key":"a"},{"key":"b"}`, 0, `Record 2: expected a JSON object, found ','`, codeBadRequest},
+		{`["a"]`, 400, `Record 1: cannot decode the record: string where an object is expected`, codeBadRequest},
+		{`[null]`, 400, `Record 1: Missing key name`, codeBadRequest},
+		{`[` + strings.Repeat(" ", 300_000), 413, `Record 1: the record is too large`, codeTooLarge},
+		{`key,value`, 400, `Record 1: cannot decode the record: invalid character 'k'`, codeBadRequest},
+		{`{"key":"a"},{"key":"b"}`, 0, `Record 2: cannot decode the record: invalid character ','`, codeBadRequest},
 		{"{\"key\":\"a\"}\n{\"key\":\"b/.\"}\n{\"key\":\"c\"}", 0, `Record 2 ("b/."): Invalid key`, codeBadRequest},
 		{`{"key":"a","vlaue":"eA=="}`, 400, `Record 1 ("a"): the record has no value, and has the unknown field "vlaue"`, codeBadRequest},
 		{`{"key":"a","v\u0061l" : ["value",{"key":1}]}`, 400, `Record 1 ("a"): the record has no value, and has the unknown field "val"`, codeBadRequest},
@@ -472,6 +474,23 @@ func TestGetBulk_ReportsFailureBeforeAndAfterFirstRecord(t *testing.T) {
 		t.Errorf("an export that broke off looks complete: %v", err)
 	}
 	_ = res.Body.Close()
+}
+
+func TestRecordReader_LimitsEachRecordAndNotTheUpload(t *testing.T) {
+	record := `{"key":"a","flags":0,"value":"` + strings.Repeat("A", 1000) + `"}`
+	for _, in := range []string{"\uFEFF" + strings.Repeat(record+"\r\n", 200), "\uFEFF[" + strings.Repeat(record+",\n", 199) + record + "]\n"} {
+		for _, r := range []io.Reader{strings.NewReader(in), iotest.OneByteReader(strings.NewReader(in)), iotest.DataErrReader(strings.NewReader(in))} {
+			rr := newRecordReader(r, int64(len(record))+10, func() {})
+			for i := range 200 {
+				if p, err := rr.next(); err != nil || len(p.Value) != 750 {
+					t.Fatalf("record %d has %d bytes: %v", i, len(p.Value), err)
+				}
+			}
+			if _, err := rr.next(); err != io.EOF {
+				t.Errorf("got %v after the last record", err)
+			}
+		}
+	}
 }
 
 func FuzzRecords(f *testing.F) {

@@ -3,6 +3,7 @@ package http
 import (
 	"bytes"
 	"math"
+	"slices"
 	"strconv"
 	"unicode/utf8"
 )
@@ -61,10 +62,10 @@ func scanTxn(body []byte) (elements []txnElement, ok bool) {
 }
 
 func (s *txnScanner) element(e *txnElement) bool {
-	return s.skip("{") && s.sequence("}", func() bool {
-		if e.KV == nil && s.skip(`"KV":{`) {
+	return s.object(func() bool {
+		if s.skip(`"KV":`) {
 			e.KV = new(txnKV)
-			return s.sequence("}", func() bool { return s.field(e.KV) })
+			return s.object(func() bool { return s.field(e.KV) })
 		}
 		return s.skip(`"Node":null`) || s.skip(`"Service":null`) || s.skip(`"Check":null`)
 	})
@@ -95,6 +96,21 @@ func (s *txnScanner) field(kv *txnKV) bool {
 		return s.signed(&kv.Max)
 	}
 	return false
+}
+
+// object reads an object, and calls field for each of its fields. No name may be repeated.
+func (s *txnScanner) object(field func() bool) bool {
+	var names [10][]byte // as many as the method field knows
+	n := 0
+	return s.skip("{") && s.sequence("}", func() bool {
+		name, _, _ := bytes.Cut(s.left, []byte(":"))
+		if n == len(names) || slices.ContainsFunc(names[:n], func(seen []byte) bool { return bytes.Equal(seen, name) }) {
+			return false
+		}
+		names[n] = name
+		n++
+		return field()
+	})
 }
 
 // sequence reads one or more items that are separated by commas, and then the closing token.

@@ -27,6 +27,7 @@ func FuzzScanTxn_AgreesWithEncodingJSON(f *testing.F) {
 		`[{"KV":{"Key":"a"},"KV":{"Verb":"get"}}]`, `[{"KV":{"Value":"dg==","Value":null}}]`, `[{"KV":{"Key":"a",}}]`,
 		`[{"KV":{"Key":"a"}},]`, `[{"KV":{"Key":"a"}}]]`, `[{"KV":{"Key":"a"}}`, `[{"Node":{}}]`, `[{"KV":{"Other":"a"}}]`,
 		`[{"KV":{"Delta":9223372036854775808}}]`, `[{"KV":{"Delta":-}}]`, `[{"KV":{"Delta":-01}}]`,
+		`[{"KV":{"Key":"a","Verb":"get","Key":"b"}}]`, `[{"Node":null,"Node":null}]`,
 	) {
 		f.Add([]byte(body))
 	}

@@ -206,6 +206,7 @@ func TestTxn_EnforcesRequestLimits(t *testing.T) {
 
 func TestTxn_MalformedBodyProposesNothing(t *testing.T) {
 	op := func(fields string) string { return `[{"KV":{"Verb":"set","Key":"a",` + fields + `}}]` }
+	key := func(name string) string { return `[{"KV":{"Verb":"set","Key":"` + name + `"}}]` }
 	for body, text := range map[string]string{
 		"":                                 "Failed to parse body: ",
 		"{}":                               "Failed to parse body: ",
@@ -228,12 +229,12 @@ func TestTxn_MalformedBodyProposesNothing(t *testing.T) {
 		op(`"Value":"MQ"`):                 "Failed to parse body: value of operation 0: ",
 		op(`"Value":"_-=="`):               "Failed to parse body: value of operation 0: ",
 		op(`"Session":true`):               "Failed to parse body: ",
-		op(`"Session":"` + "\xff" + `"`):   "Failed to parse body: the body is not valid UTF-8",
+		op(`"Session":"` + "\xff" + `"`):   "Failed to parse body: the input is not valid UTF-8",
 		op(`"Namespace":"other"`):          `Invalid Namespace: "other" does not exist here`,
 		op(`"Partition":"other"`):          `Invalid Partition: "other" does not exist here`,
-		op(`"Key":"a/../b"`):               `Invalid key: the segment ".." is not allowed`,
-		op(`"Key":"\u0000a"`):              "Invalid key: control characters are not allowed",
-		op(`"Key":"` + strings.Repeat("k", 2049) + `"`): "Key is too long (2049 > 2048 bytes)",
+		key("a/../b"):                      `Invalid key: the segment ".." is not allowed`,
+		key(`\u0000a`):                     "Invalid key: control characters are not allowed",
+		key(strings.Repeat("k", 2049)):     "Key is too long (2049 > 2048 bytes)",
 	} {
 		n := newFakeNode()
 		w := ask(t, newTestServer(t, n), "PUT", "/v1/txn", body)

@@ -56,14 +56,14 @@ func (d *lockDelay) UnmarshalJSON(b []byte) error {
 		}
 		t, err := time.ParseDuration(s)
 		if err != nil {
-			return errors.New("LockDelay: " + string(b) + " is not a duration like 15s")
+			return errors.New(string(b) + " is not a duration like 15s")
 		}
 		v = float64(t)
 	} else if err := json.Unmarshal(b, &v); err != nil {
-		return errors.New("LockDelay: " + string(b) + " is neither a duration nor a number")
+		return errors.New(string(b) + " is neither a duration nor a number")
 	}
 	if v < 0 {
-		return errors.New("LockDelay: " + string(b) + " is negative")
+		return errors.New(string(b) + " is negative")
 	}
 	if v < 1000 {
 		v *= float64(time.Second)

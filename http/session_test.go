@@ -102,7 +102,7 @@ func TestCreateSession_RejectsInvalidBody(t *testing.T) {
 		`[]`:                        {400, "Request decode failed: "},
 		`{} {}`:                     {400, "Request decode failed: "},
 		`{"Name":1}`:                {400, "Request decode failed: "},
-		`{"Name":"` + "\xff" + `"}`: {400, "Request decode failed: the body is not valid UTF-8"},
+		`{"Name":"` + "\xff" + `"}`: {400, "Request decode failed: the input is not valid UTF-8"},
 		`{"LockDelay":"15"}`:        {400, "Request decode failed: LockDelay: "},
 		`{"LockDelay":"-1s"}`:       {400, "Request decode failed: LockDelay: "},
 		`{"LockDelay":-1}`:          {400, "Request decode failed: LockDelay: "},

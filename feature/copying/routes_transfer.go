@@ -62,7 +62,7 @@ func (a *api) postRemoteCopy(x *http.Exchange) error {
 	}
 	var r remotecopy.Request
 	if r.Items, err = remotecopy.Decode(body, &r); err != nil {
-		return http.BadRequest("Invalid transfer: " + http.ClientError(err).Error())
+		return http.BadRequest("Invalid transfer: " + err.Error())
 	}
 	reply, err := a.serveRemoteCopy(x, &r)
 	if err != nil {

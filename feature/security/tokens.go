@@ -119,7 +119,7 @@ type tokenRequest struct {
 	Sites, Addresses, Certificates []string
 	RateLimit                      *float64 // nil keeps the current value, too
 	Root                           string
-	ExpirationTTL                  ttl
+	ExpirationTTL                  login.Duration
 	ExpirationTime                 *time.Time
 	Namespace, Partition           string
 	// Rules belongs to Consul's legacy tokens, and must be empty.
@@ -127,16 +127,6 @@ type tokenRequest struct {
 	// The remaining fields are ignored. Clients send them back when they update a token that they have read.
 	CreateIndex, ModifyIndex, CreateTime, Hash, LastUsed, LastAddress json.RawMessage
 	Name, Legacy, AuthMethod, AuthMethodNamespace, PerSite, Warnings  json.RawMessage
-}
-
-// ttl is a login.Duration whose error names the field ExpirationTTL.
-type ttl login.Duration
-
-func (d *ttl) UnmarshalJSON(b []byte) error {
-	if (*login.Duration)(d).UnmarshalJSON(b) != nil {
-		return errors.New("ExpirationTTL: " + string(b) + " is not a duration like 24h")
-	}
-	return nil
 }
 
 // applySites binds t to the site selectors of the request, if it has that field. An entry that t

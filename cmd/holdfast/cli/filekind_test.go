@@ -69,9 +69,10 @@ func TestFileCommands_NameTheCommandForAnotherKindOfFile(t *testing.T) {
 
 func TestTxn_TypeErrorsNameNoGoType(t *testing.T) {
 	for input, want := range map[string]string{
-		`{}`:                        "unexpected JSON object;",
-		`[{"KV":{"Index":"1"}}]`:    "KV.Index cannot be a JSON string;",
-		`[{"KV":{"Colour":"red"}}]`: `operations: unknown field "Colour";`,
+		`{}`:                             "object where an array is expected;",
+		`[{"KV":{"Index":"1"}}]`:         "0.KV.Index: string where a whole number from 0 to 2^64-1 is expected;",
+		`[{"KV":{"Key":"a","key":"b"}}]`: `0.KV: the field "key" is given twice;`,
+		`[{"KV":{"Colour":"red"}}]`:      `operations: unknown field "Colour";`,
 	} {
 		clitest.Run(t, input, "txn", "-").WantError(t, want)
 	}

@@ -3,13 +3,13 @@ package remotecopy
 import (
 	"bytes"
 	"encoding/binary"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/internal/util/jsondec"
 )
 
 // A request or reply is one line of JSON, followed by its items. Each item has this layout:
@@ -102,7 +102,7 @@ func Encode(head any, items []Item) []byte {
 // Decode is the inverse of Encode. Values share memory with b.
 func Decode(b []byte, head any) (items []Item, err error) {
 	line, rest, _ := bytes.Cut(b, []byte{'\n'})
-	if err := json.Unmarshal(line, head); err != nil {
+	if err := jsondec.Decode(line, head); err != nil {
 		return nil, err
 	}
 	f, it := bytesutil.Fields{Left: rest}, Item{}

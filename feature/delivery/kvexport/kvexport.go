@@ -11,10 +11,10 @@ import (
 	"io"
 	"iter"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/jsondec"
 	"github.com/holdfast-db/holdfast/internal/util/sniff"
 )
 
@@ -133,9 +133,6 @@ func marksOf(raw []byte) (r Record) {
 }
 
 func parsePair(raw []byte) (client.Pair, string) {
-	if !utf8.Valid(raw) {
-		return client.Pair{}, "not valid UTF-8"
-	}
 	var v struct {
 		Key       *string
 		Flags     uint64
@@ -150,18 +147,13 @@ func parsePair(raw []byte) (client.Pair, string) {
 		// These are the other fields of a record in the HTTP API. They are accepted and ignored.
 		LockIndex, CreateIndex, ModifyIndex, Expires json.RawMessage
 	}
-	err := json.Unmarshal(raw, &v)
+	err := jsondec.Decode(raw, &v)
 	locked := v.Session != nil && v.Session != ""
 	p := client.Pair{Flags: v.Flags, TTL: v.TTL, Ephemeral: v.Ephemeral, MaybeEphemeral: v.Maybe || (locked && !v.Ephemeral)}
 	if v.Key != nil {
 		p.Key = *v.Key
 	}
-	var kind *json.UnmarshalTypeError
 	switch {
-	case errors.As(err, &kind) && kind.Field == "":
-		return p, "expected a record, but found a JSON " + kind.Value
-	case errors.As(err, &kind):
-		return p, "the " + strings.ToLower(kind.Field) + " of the record cannot be a JSON " + kind.Value
 	case err != nil:
 		return p, err.Error()
 	case v.Value != nil && json.Unmarshal(v.Value, &p.Value) != nil:
@@ -173,10 +165,8 @@ func parsePair(raw []byte) (client.Pair, string) {
 	case v.Value == nil:
 		// A record may omit an empty value. But a record with an unknown field may have misspelled
 		// "value", and importing it would empty the key.
-		strict := json.NewDecoder(bytes.NewReader(raw))
-		strict.DisallowUnknownFields()
-		if err := strict.Decode(&v); err != nil {
-			return p, "the record has no value, and has an " + strings.TrimPrefix(err.Error(), "json: ")
+		if err := jsondec.DecodeStrictly(raw, &v); err != nil {
+			return p, "the record has no value, and has an " + err.Error()
 		}
 	}
 	for what, name := range map[string]string{"namespace": v.Namespace, "partition": v.Partition} {

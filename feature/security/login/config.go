@@ -24,6 +24,8 @@ import (
 	"time"
 
 	"github.com/go-jose/go-jose/v4"
+
+	"github.com/holdfast-db/holdfast/internal/util/jsondec"
 )
 
 // Config is the configuration of an auth method of type jwt. The names are Consul's, except for
@@ -78,10 +80,9 @@ func ParseConfig(raw []byte) (*Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	c, dec := &Config{}, json.NewDecoder(bytes.NewReader(raw))
-	dec.DisallowUnknownFields()
-	if err := dec.Decode(c); err != nil {
-		return nil, errors.New(strings.TrimPrefix(err.Error(), "json: "))
+	c := &Config{}
+	if err := jsondec.DecodeStrictly(raw, c); err != nil {
+		return nil, err
 	}
 	for _, check := range []func() error{c.parseKeySource, c.checkClaims} {
 		if err := check(); err != nil {
@@ -101,7 +102,12 @@ func withoutEmptyFields(raw []byte) ([]byte, error) {
 	if json.Unmarshal(raw, &fields) != nil {
 		return nil, errors.New("it is not a JSON object")
 	}
+	seen := map[string]bool{}
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
+		if seen[strings.ToLower(name)] { // the decoder will not see an empty field
+			return nil, fmt.Errorf("the field %q is given twice", name)
+		}
+		seen[strings.ToLower(name)] = true
 		if slices.Contains([]string{"null", `""`, "[]", "false"}, string(fields[name])) {
 			delete(fields, name)
 		} else if oidcFields.MatchString(name) {
@@ -228,16 +234,14 @@ func (d Duration) MarshalText() ([]byte, error) { return []byte(time.Duration(d)
 
 // UnmarshalJSON implements json.Unmarshaler.
 func (d *Duration) UnmarshalJSON(b []byte) error {
-	var text string
-	if json.Unmarshal(b, &text) != nil {
-		return json.Unmarshal(b, (*time.Duration)(d))
-	}
-	if text == "" {
+	if string(b) == `""` || json.Unmarshal(b, (*time.Duration)(d)) == nil {
 		return nil
 	}
+	var text string
+	_ = json.Unmarshal(b, &text) // any other type leaves it empty, which is not a duration
 	v, err := time.ParseDuration(text)
 	if err != nil {
-		return fmt.Errorf("%q is not a duration like 15m", text)
+		return fmt.Errorf("%s is not a duration like 15m", b)
 	}
 	*d = Duration(v)
 	return nil

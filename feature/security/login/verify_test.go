@@ -152,17 +152,18 @@ func TestVerify_TrustsOnlyTheConfiguredCA(t *testing.T) {
 func TestParseConfig_RejectsUnsafeSettings(t *testing.T) {
 	const valid = `"JWKSURL": "https://issuer.test", "BoundAudiences": ["a"]`
 	for fields, want := range map[string]string{
-		`"BoundAudiences": ["a"]`:                      "exactly one",
-		`"JWKSURL": "https://issuer.test"`:             "set BoundAudiences",
-		`"JWKSURL": "http://issuer.test"`:              "https",
-		`"JWTValidationPubKeys": ["x"]`:                "PEM",
-		valid + `, "BoundAudience": "a"`:               "unknown field",
-		valid + `, "JWTSupportedAlgs": ["HS256"]`:      "not one of",
-		valid + `, "OIDCClientID": "a"`:                "only to",
-		valid + `, "OIDCLogoutURL": "a"`:               "only to",
-		valid + `, "ClockSkewLeeway": "2h"`:            "at most",
-		valid + `, "ClaimMappings": {"a": "x.y"}`:      "cannot map",
-		valid + `, "ClaimMappings": {"a":"x","b":"x"}`: "two claims",
+		`"BoundAudiences": ["a"]`:                                 "exactly one",
+		`"JWKSURL": "https://issuer.test"`:                        "set BoundAudiences",
+		`"JWKSURL": "http://issuer.test"`:                         "https",
+		`"JWTValidationPubKeys": ["x"]`:                           "PEM",
+		valid + `, "AllowNoExpiry": true, "allownoexpiry": false`: `"allownoexpiry" is given twice`,
+		valid + `, "BoundAudience": "a"`:                          "unknown field",
+		valid + `, "JWTSupportedAlgs": ["HS256"]`:                 "not one of",
+		valid + `, "OIDCClientID": "a"`:                           "only to",
+		valid + `, "OIDCLogoutURL": "a"`:                          "only to",
+		valid + `, "ClockSkewLeeway": "2h"`:                       "at most",
+		valid + `, "ClaimMappings": {"a": "x.y"}`:                 "cannot map",
+		valid + `, "ClaimMappings": {"a":"x","b":"x"}`:            "two claims",
 	} {
 		if _, err := ParseConfig([]byte("{" + fields + "}")); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: got %v, want %q", fields, err, want)

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/review"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/security/login"
+	"github.com/holdfast-db/holdfast/internal/util/jsondec"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -139,8 +140,8 @@ func readMethodConfig(cmd *cobra.Command, path string) (config map[string]any, e
 	if err != nil {
 		return nil, err
 	}
-	if err := json.Unmarshal(text, &config); err != nil {
-		return nil, problem.New("see holdfast acl auth-method create --help", "%s is not a JSON object: %w", path, err)
+	if err := jsondec.Decode(text, &config); err != nil {
+		return nil, problem.New("see holdfast acl auth-method create --help", "cannot read %s: %w", path, err)
 	}
 	return config, nil
 }

@@ -1,7 +1,6 @@
 package backupcmd
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -11,7 +10,6 @@ import (
 	"iter"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
@@ -23,6 +21,7 @@ import (
 	"github.com/holdfast-db/holdfast/feature/backup/journal"
 	"github.com/holdfast-db/holdfast/feature/recovery/lost"
 	"github.com/holdfast-db/holdfast/internal/provenance"
+	"github.com/holdfast-db/holdfast/internal/util/jsondec"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/sniff"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -276,20 +275,14 @@ func readChanges(in io.Reader, covered *joinedCoverage) iter.Seq2[command.Change
 	}
 }
 
-// nextChange decodes one change. It rejects invalid UTF-8, because the JSON decoder would replace
-// the invalid characters and so change the name of the key.
+// nextChange decodes one change.
 func nextChange(lines *json.Decoder) (line journalChange, err error) {
 	var text json.RawMessage
 	if err := lines.Decode(&text); err != nil {
 		return line, err
 	}
-	if !utf8.Valid(text) {
-		return line, errors.New("not valid UTF-8")
-	}
-	strict := json.NewDecoder(bytes.NewReader(text))
-	strict.DisallowUnknownFields()
-	err = strict.Decode(&line)
-	return line, cliutil.PlainJSONError(err)
+	err = jsondec.DecodeStrictly(text, &line)
+	return line, err
 }
 
 // reachableKey reports whether key can be addressed through the HTTP API.

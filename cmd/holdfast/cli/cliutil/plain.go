@@ -1,8 +1,6 @@
 package cliutil
 
 import (
-	"encoding/json"
-	"errors"
 	"regexp"
 	"strings"
 )
@@ -75,19 +73,4 @@ func jsonKind(goType string) string {
 		return "a number"
 	}
 	return ""
-}
-
-// PlainJSONError rewords an error of encoding/json so that it names no Go type or package.
-func PlainJSONError(err error) error {
-	if err == nil {
-		return nil
-	}
-	text := strings.TrimPrefix(err.Error(), "json: ")
-	if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-		text = "unexpected JSON " + e.Value
-		if field := strings.TrimPrefix(e.Field, "."); field != "" {
-			text = field + " cannot be a JSON " + e.Value
-		}
-	}
-	return Reword(text, err)
 }

@@ -213,7 +213,9 @@ func TestKVImport_ReportsWhereItStopped(t *testing.T) {
 		"elsewhere": {`{"key":"a","value":"","namespace":"team"}`, `the record belongs to namespace "team"`},
 		"no base64": {`{"key":"a","value":"?"}`, "not base64"},
 		"no number": {`{"key":"a","flags":-1}`, "flags"},
-		"no record": {`["a"]`, "expected a record, but found a JSON string"},
+		"no record": {`["a"]`, "string where an object is expected"},
+		"repeated":  {`{"key":"a","value":"","Key":"b"}`, `the field "Key" is given twice`},
+		"surrogate": {`{"key":"a\ud83d","value":""}`, "surrogate"},
 		"not UTF-8": {"{\"key\":\"a\xff\"}", "UTF-8"},
 	} {
 		t.Run(name, func(t *testing.T) {

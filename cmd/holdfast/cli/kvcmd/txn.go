@@ -1,7 +1,6 @@
 package kvcmd
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -19,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/review"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/delivery/keyfile"
+	"github.com/holdfast-db/holdfast/internal/util/jsondec"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -115,12 +115,7 @@ func parseTxn(file []byte) ([]client.TxnOp, error) {
 	if err != nil {
 		return nil, problem.New(cliutil.SaveAsUTF8, "cannot read the operations: %w", err)
 	}
-	d := json.NewDecoder(bytes.NewReader(text))
-	d.DisallowUnknownFields()
-	if err = cliutil.PlainJSONError(cliutil.DecodeOnly(d, &wire)); err == nil {
-		err = checkRepeatedFields(json.NewDecoder(bytes.NewReader(text)))
-	}
-	if err != nil {
+	if err := jsondec.DecodeStrictly(text, &wire); err != nil {
 		return nil, problem.New("see holdfast txn --help for the format", "cannot read the operations: %w", err)
 	}
 
@@ -166,30 +161,6 @@ func parseTxn(file []byte) ([]client.TxnOp, error) {
 	}
 
 	return ops, nil
-}
-
-// checkRepeatedFields reads one valid JSON value, and rejects an object that has a field twice. Package json would keep
-// only the last one, and so drop an operation or its condition.
-func checkRepeatedFields(d *json.Decoder) error {
-	open, err := d.Token()
-	if _, nested := open.(json.Delim); !nested {
-		return err
-	}
-	for seen := map[string]bool{}; d.More(); {
-		if open == json.Delim('{') {
-			token, _ := d.Token()
-			name := strings.ToLower(fmt.Sprint(token))
-			if seen[name] {
-				return fmt.Errorf("an object has the field %q twice, at byte %d", token, d.InputOffset())
-			}
-			seen[name] = true
-		}
-		if err := checkRepeatedFields(d); err != nil {
-			return err
-		}
-	}
-	_, err = d.Token()
-	return err
 }
 
 func reportTxn(cmd *cobra.Command, conn cliutil.Conn, ops []client.TxnOp, res client.TxnResult, meta client.Meta) error {
