@@ -94,7 +94,5 @@ func alertOf(err error) string {
 // isUnexpectedJSON reports whether err is a JSON syntax or type error, as opposed to a truncated
 // stream.
 func isUnexpectedJSON(err error) bool {
-	var syntax *json.SyntaxError
-	var kind *json.UnmarshalTypeError
-	return errors.As(err, &syntax) || errors.As(err, &kind)
+	return errors.As(err, new(*json.SyntaxError)) || errors.As(err, new(*json.UnmarshalTypeError))
 }

@@ -445,11 +445,11 @@ func bulkError(s server, raw json.RawMessage) error {
 // canRetryImport reports whether an import request that failed with err may succeed later. That is
 // true for network errors and server-side failures, and false if the request itself was rejected.
 func canRetryImport(err error) bool {
-	var apiErr *Error
 	if isMisconfigured(err) || errors.Is(err, command.ErrCommandLevel) {
 		return false
 	}
-	if unreachable := new(UnreachableError); errors.As(err, &unreachable) || !errors.As(err, &apiErr) {
+	apiErr, responded := errors.AsType[*Error](err)
+	if !responded || errors.As(err, new(*UnreachableError)) {
 		return true
 	}
 	return command.ClassLeaderless.Has(err) || errors.Is(err, command.ErrOutcomeUnknown) || apiErr.temporary()

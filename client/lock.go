@@ -71,17 +71,14 @@ var ErrLockLost = errors.New("lock was lost")
 // isTemporary reports whether a lock or session request that failed with err may succeed if it is
 // retried.
 func isTemporary(err error) bool {
-	var apiErr *Error
-	var unreachable *UnreachableError
 	switch {
 	case isMisconfigured(err):
 		return false
-	case errors.As(err, &unreachable), errors.Is(err, context.DeadlineExceeded), errors.Is(err, command.ErrOutcomeUnknown):
+	case errors.As(err, new(*UnreachableError)), errors.Is(err, context.DeadlineExceeded), errors.Is(err, command.ErrOutcomeUnknown):
 		return true
-	case errors.As(err, &apiErr):
-		return apiErr.temporary()
 	}
-	return false
+	apiErr, ok := errors.AsType[*Error](err)
+	return ok && apiErr.temporary()
 }
 
 // Lock acquires the lock on key, and creates the key if it does not exist. It blocks until it has

@@ -121,7 +121,7 @@ func (c *Client) doLong(ctx context.Context, r request, use func(server, *http.R
 		}
 		defer res.Body.Close()
 		used = use(s, res)
-		if apiErr := new(Error); errors.As(used, &apiErr) && apiErr.foreign {
+		if apiErr, ok := errors.AsType[*Error](used); ok && apiErr.foreign {
 			return true, used
 		}
 		if used != nil && failureOf(used) != final {

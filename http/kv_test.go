@@ -662,8 +662,7 @@ func TestErrors_MapToStatusAndText(t *testing.T) {
 		if err := json.Unmarshal(w.Body.Bytes(), &body); err != nil || body.Message != row.text || body.Error == "" || w.Code != row.status {
 			t.Errorf("%v: %d %s (%v)", row.err, w.Code, w.Body, err)
 		}
-		var named *command.Error
-		if errors.As(row.err, &named) && (body.Error != named.Code || !strings.HasSuffix(body.Hint, named.Hint)) {
+		if named, ok := errors.AsType[*command.Error](row.err); ok && (body.Error != named.Code || !strings.HasSuffix(body.Hint, named.Hint)) {
 			t.Errorf("%v came as %+v", row.err, body)
 		}
 	}

@@ -74,8 +74,7 @@ func TestWatchdog_RestartsLeaderThatRejectsAllWrites(t *testing.T) {
 	eventually(t, "the leader asks to be started again", func() bool {
 		select {
 		case err := <-leader.n.Load().Fatal():
-			var restart *node.Restart
-			return errors.As(err, &restart)
+			return errors.As(err, new(*node.Restart))
 		default:
 		}
 		if leader.n.Load().Raft().State() != raft.Leader {

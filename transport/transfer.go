@@ -159,9 +159,8 @@ func (s *transferReader) Close() error {
 
 // wrapError converts the error that stopped the stream into the error for the caller.
 func (s *transferReader) wrapError(err error) error {
-	var coded *command.Error
 	switch {
-	case err == io.EOF || errors.As(err, &coded):
+	case err == io.EOF || errors.As(err, new(*command.Error)):
 		return err
 	case s.c.t.ctx.Err() != nil:
 		return command.ErrStopping

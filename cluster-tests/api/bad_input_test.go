@@ -224,8 +224,7 @@ func TestAgent_RejectsBadInput(t *testing.T) {
 			if ctx.Err() != nil {
 				t.Fatalf("did not end\nholdfast %s\n%s", strings.Join(args, " "), stderr.String())
 			}
-			var exit *exec.ExitError
-			if !errors.As(err, &exit) || exit.ExitCode() != 1 {
+			if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != 1 {
 				t.Errorf("ended with %v, want exit status 1", err)
 			}
 			line, rest, _ := strings.Cut(stderr.String(), "\n")

@@ -291,8 +291,8 @@ func TestFeed_ReportsCompactedPosition(t *testing.T) {
 			if !errors.Is(err, command.ErrCompacted) && !errors.Is(err, context.DeadlineExceeded) {
 				t.Fatal(err)
 			}
-			var named *client.Error
-			return errors.As(err, &named) && named.Oldest > first.Revision
+			named, ok := errors.AsType[*client.Error](err)
+			return ok && named.Oldest > first.Revision
 		})
 	}
 }

@@ -65,8 +65,7 @@ func TestClientOnce_AppliesExactlyOnceAcrossFailovers(t *testing.T) {
 }
 
 func isUnreachable(err error) bool {
-	var u *client.UnreachableError
-	return errors.As(err, &u)
+	return errors.As(err, new(*client.UnreachableError))
 }
 
 // Only one client wins Campaign at a time, even while Raft leaders are killed.

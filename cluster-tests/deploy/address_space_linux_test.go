@@ -26,7 +26,7 @@ func TestAgent_ReportsTooLowAddressSpaceLimit(t *testing.T) {
 		"--http", harness.FreePort(t), "--raft", harness.FreePort(t))
 	cmd.SysProcAttr = harness.DieWithParent()
 	out, err := cmd.CombinedOutput()
-	if exit := new(exec.ExitError); !errors.As(err, &exit) || exit.ExitCode() != 1 {
+	if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != 1 {
 		t.Errorf("ended with %v, want exit status 1", err)
 	}
 	cause, remedy, _ := strings.Cut(string(out), "; ")

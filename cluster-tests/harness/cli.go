@@ -75,7 +75,7 @@ func (c *Cluster) ExpectStatus(status int, line string, parts ...string) string 
 	c.T.Helper()
 	out, errs, err := c.Run(10*time.Minute, c.Nodes[0], strings.Fields(line)...)
 	got := 0
-	if exit := new(exec.ExitError); errors.As(err, &exit) {
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		got = exit.ExitCode()
 	} else {
 		c.Must(err)

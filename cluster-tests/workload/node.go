@@ -117,9 +117,8 @@ func Key(key string) string {
 // itself when a connection breaks. A workload that sends such requests must treat a failed dial as
 // unknown too.
 func Outcome(a Response, err error) (o history.Outcome, why string) {
-	var dial *net.OpError
-	switch {
-	case errors.As(err, &dial) && dial.Op == "dial":
+	switch dial, ok := errors.AsType[*net.OpError](err); {
+	case ok && dial.Op == "dial":
 		return history.Refused, err.Error()
 	case err != nil:
 		return history.Unknown, err.Error()

@@ -90,14 +90,13 @@ func (r *sourceReader) Read(b []byte) (int, error) {
 func Decode(r io.Reader, to Visitor) (Info, raft.SnapshotMeta, error) {
 	source, a := &sourceReader{Reader: r}, &decoder{to: to}
 	err := a.read(bufio.NewReaderSize(source, 64<<10))
-	var known *command.Error
 	switch {
 	case err == nil:
 	case a.visitErr != nil:
 		err = a.visitErr
 	case source.err != nil:
 		err = source.err
-	case errors.As(err, &known):
+	case errors.As(err, new(*command.Error)):
 	case errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, io.EOF):
 		err = command.ErrSnapshotFile.With("it is cut short").Because(command.ReasonTruncated)
 	default:

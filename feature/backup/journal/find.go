@@ -91,7 +91,7 @@ func (r *Reader) Find(ctx context.Context, want command.Selector) (p Point, err 
 			return r.empty()
 		}
 		found, i, err := r.Coverage().Find(want, searcher{ctx, r})
-		if lacking := new(command.Error); errors.Is(err, command.ErrNoPointInTime) && r.Err() != nil && errors.As(err, &lacking) {
+		if lacking, ok := errors.AsType[*command.Error](err); ok && errors.Is(err, command.ErrNoPointInTime) && r.Err() != nil {
 			return command.ErrJournal.With("%s; %s", faultOf(r.Err()), lacking.Detail)
 		}
 		p = Point{found, &r.Spans[i]}

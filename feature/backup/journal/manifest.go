@@ -118,7 +118,7 @@ func readLocation(ctx context.Context, s Store, expected ...string) (v locationS
 			return v, err
 		}
 		listed, isListed := v.other(manifestName)
-		if read := badManifest(0); errors.As(v.manifestErr, &read) && isListed && int64(read) != listed.Size {
+		if read, ok := errors.AsType[badManifest](v.manifestErr); ok && isListed && int64(read) != listed.Size {
 			v.manifestErr = fmt.Errorf("%s returned %d of the %d bytes of %s", s, read, listed.Size, manifestName)
 		}
 		unlisted, unreturned := v.unlisted(ctx, s, expected), isListed && v.manifest == nil && v.manifestErr == nil

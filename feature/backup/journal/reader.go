@@ -288,11 +288,10 @@ func (r *Reader) RetryWithoutCorruptFiles(read func() error) error {
 	var corruption error
 	for misreads := 0; ; {
 		err := read()
-		var bad *fileError
-		switch {
+		switch bad, ok := errors.AsType[*fileError](err); {
 		case errors.Is(err, errMisread) && misreads < readAttempts:
 			misreads++
-		case errors.Is(err, command.ErrJournal) && errors.As(err, &bad) && r.has(bad.file.Name):
+		case errors.Is(err, command.ErrJournal) && ok && r.has(bad.file.Name):
 			corruption, r.Skipped, r.Catalog = cmp.Or(corruption, err), append(r.Skipped, err), r.without(bad.file.Name)
 			r.fault("%s", faultOf(err))
 		case errors.Is(err, command.ErrJournal), errors.Is(err, command.ErrNoPointInTime):

@@ -87,7 +87,7 @@ func TestRun_ListsTheAuthorsWhenNoneMatches(t *testing.T) {
 	r := Request{Prefix: "app/", To: 1, Index: c.Put("app/c", "1"), Author: "deplyo", Sparse: true, Apply: true}
 	r.Last, r.Past = r.Index, sorted(t, HistoryLog(t.Context(), c, r.Prefix, r.To, r.Index, ChangesAndBase))
 	_, err := Run(t.Context(), c, r, discard)
-	if none := new(NoMatchError); !errors.As(err, &none) || !strings.Contains(err.Error(), `are "deploy", "oncall", and some changes have no author`) {
+	if !errors.As(err, new(*NoMatchError)) || !strings.Contains(err.Error(), `are "deploy", "oncall", and some changes have no author`) {
 		t.Errorf("got %v", err)
 	}
 }

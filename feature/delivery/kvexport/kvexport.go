@@ -60,13 +60,12 @@ func ParsePairs(r io.Reader) iter.Seq2[client.Pair, error] {
 		d := jsontext.NewDecoder(in, jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true)) // parsePair checks the text
 		fail := func(err error) {
 			at := &FormatError{offset: skipped + d.InputOffset()}
-			var syntax *jsontext.SyntacticError
-			switch {
+			switch syntax, malformed := errors.AsType[*jsontext.SyntacticError](err); {
 			case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 				at.reason = "unexpected end of input"
 			case errors.Is(err, sniff.ErrNUL):
 				at.reason = err.Error()
-			case errors.As(err, &syntax):
+			case malformed:
 				at.offset, at.reason = skipped+syntax.ByteOffset, "not JSON: "+syntax.Err.Error()
 			default:
 				yield(client.Pair{}, fmt.Errorf("read the input: %w", err))

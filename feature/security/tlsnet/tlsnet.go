@@ -114,10 +114,8 @@ func (n *Network) Dial(ctx context.Context, address string) (net.Conn, error) {
 // speaksNoTLS reports whether a handshake error may come from a node without TLS, which closes the
 // connection or responds with something other than TLS.
 func speaksNoTLS(err error) bool {
-	var header tls.RecordHeaderError
-	var alert tls.AlertError
-	var invalid *tls.CertificateVerificationError
-	return errors.As(err, &header) || (!errors.As(err, &alert) && !errors.As(err, &invalid) && hungUp(err))
+	return errors.As(err, new(tls.RecordHeaderError)) ||
+		(!errors.As(err, new(tls.AlertError)) && !errors.As(err, new(*tls.CertificateVerificationError)) && hungUp(err))
 }
 
 // Listen listens on address. The listener returns connections that have completed their handshake,

@@ -326,8 +326,7 @@ func (fc *Fence) announceFork() {
 			ctx, cancel := context.WithTimeout(fc.Ctx, announceRetryDelay)
 			_, err := fc.transport.CallAddr(ctx, m.RaftAddr, peerproto.MethodPing, nil)
 			cancel()
-			var refused interface{ OfPeer() bool }
-			notified[m.ID] = err == nil || errors.As(err, &refused)
+			notified[m.ID] = err == nil || errors.As(err, new(interface{ OfPeer() bool }))
 		}
 		unreached := slices.ContainsFunc(members, func(m command.Member) bool { return !notified[m.ID] })
 		if !unreached || !retry.Sleep(fc.Ctx, announceRetryDelay) {

@@ -98,10 +98,9 @@ func (t *WriteTable) ClearCorruptLeaves(file *os.File, from, to, least []byte) (
 	for key := from; ; {
 		c := &t.view.Cursor(t.Name, t.root).c
 		_, _, err := c.seek(key)
-		bad := new(CorruptionError)
-		switch {
+		switch bad, ok := errors.AsType[*CorruptionError](err); {
 		case err == nil:
-		case !errors.As(err, &bad) || bad.Table != string(t.Name):
+		case !ok || bad.Table != string(t.Name):
 			return nil, err
 		case to != nil && bytes.Compare(bad.From, to) >= 0:
 			return marks, nil

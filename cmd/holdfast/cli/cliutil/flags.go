@@ -49,21 +49,16 @@ func arguments(least, most int) string {
 
 // ExplainFlag converts an error from pflag to an error with a cause and a remedy.
 func ExplainFlag(cmd *cobra.Command, err error) error {
-	var (
-		unknown *pflag.NotExistError
-		invalid *pflag.InvalidValueError
-		missing *pflag.ValueRequiredError
-	)
-	switch {
-	case errors.As(err, &unknown):
+	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
 		return UnknownFlag(cmd, unknown.GetSpecifiedName(), unknown.GetSpecifiedShortnames() == "")
-	case errors.As(err, &invalid):
-		return badValue("--"+invalid.GetFlag().Name, invalid.GetValue(), invalid.GetFlag(), invalid.Unwrap())
-	case errors.As(err, &missing):
-		return problem.New("add a value after the flag", "--%s has no value", missing.GetFlag().Name)
-	default:
-		return problem.New(flagHelp(cmd), "%v", err)
 	}
+	if invalid, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
+		return badValue("--"+invalid.GetFlag().Name, invalid.GetValue(), invalid.GetFlag(), invalid.Unwrap())
+	}
+	if missing, ok := errors.AsType[*pflag.ValueRequiredError](err); ok {
+		return problem.New("add a value after the flag", "--%s has no value", missing.GetFlag().Name)
+	}
+	return problem.New(flagHelp(cmd), "%v", err)
 }
 
 func flagHelp(cmd *cobra.Command) string {

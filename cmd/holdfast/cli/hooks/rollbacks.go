@@ -80,9 +80,8 @@ func searchPurposes(
 			visit(change.Index, kind, id)
 			return nil
 		}, client.Stale())
-		var compacted *client.Error
-		switch {
-		case errors.Is(err, command.ErrCompacted) && errors.As(err, &compacted) && compacted.Oldest > from:
+		switch compacted, ok := errors.AsType[*client.Error](err); {
+		case errors.Is(err, command.ErrCompacted) && ok && compacted.Oldest > from:
 			from = compacted.Oldest
 		case errors.Is(err, command.ErrCompacted):
 			visit(next, "", "")

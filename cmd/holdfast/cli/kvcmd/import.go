@@ -204,7 +204,7 @@ func stoppedImport(err error, done client.ImportResult) error {
 	if done.Records > 0 {
 		there = fmt.Sprintf("imported %s before that", units.Plural(done.Records, "record"))
 	}
-	if at := new(client.ImportError); errors.As(err, &at) && at.Unsure > 0 { // sent but not acknowledged
+	if at, ok := errors.AsType[*client.ImportError](err); ok && at.Unsure > 0 { // sent but not acknowledged
 		there = fmt.Sprintf("%s records were imported, and up to %s more may have been", units.Count(done.Records), units.Count(at.Unsure))
 		if errors.Is(err, command.ErrNotJournaled) { // The node stops at the first such write, which may be only part of a batch.
 			more := "1 more is"

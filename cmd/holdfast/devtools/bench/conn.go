@@ -251,9 +251,8 @@ func (r *responseError) Error() string { return r.failure }
 
 // failureOf returns the label under which a failed request is counted in the results.
 func failureOf(err error) string {
-	var refused *responseError
-	switch {
-	case errors.As(err, &refused):
+	switch refused, ok := errors.AsType[*responseError](err); {
+	case ok:
 		return refused.failure
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return "response timeout"

@@ -442,8 +442,7 @@ func TestRun_RejectsInvalidConfig(t *testing.T) {
 		f.setBefore(nil)
 		change(&cfg)
 		_, err := Run(t.Context(), cfg)
-		var p *problem.Problem
-		if !errors.As(err, &p) || !strings.Contains(p.Cause, want) || p.Remedy == "" {
+		if p, ok := errors.AsType[*problem.Problem](err); !ok || !strings.Contains(p.Cause, want) || p.Remedy == "" {
 			t.Errorf("%v; want %q and a remedy", err, want)
 		}
 	}

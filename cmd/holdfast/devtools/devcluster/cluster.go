@@ -495,8 +495,7 @@ func (c *Cluster) StartNode(name string) (string, error) {
 	defer cancel()
 	for {
 		// Any response means that the node is up, even "not ready".
-		var nowhere *client.UnreachableError
-		if err := c.clients[n.Name].Ready(ctx); err == nil || (ctx.Err() == nil && !errors.As(err, &nowhere)) {
+		if err := c.clients[n.Name].Ready(ctx); err == nil || (ctx.Err() == nil && !errors.As(err, new(*client.UnreachableError))) {
 			text := fmt.Sprintf("%s is running again (pid %d)", n.Name, p.pid)
 			c.announce("%s", text)
 			return text, nil

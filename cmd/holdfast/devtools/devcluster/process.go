@@ -93,11 +93,10 @@ func (p *process) signal(sig os.Signal) error {
 
 // describeExit describes how the process exited, including its error message if it printed one.
 func (p *process) describeExit() string {
-	var exit *exec.ExitError
-	switch {
+	switch exit, exited := errors.AsType[*exec.ExitError](p.err); {
 	case p.err == nil:
 		return "ended with status 0"
-	case errors.As(p.err, &exit):
+	case exited:
 		if ws, ok := exit.Sys().(syscall.WaitStatus); ok && ws.Signaled() {
 			if ws.Signal() == syscall.SIGKILL {
 				return "was killed"
