@@ -273,8 +273,7 @@ func TestMetrics_SummarizeEdgesWithoutDelayingScrapes(t *testing.T) {
 				t.Errorf("after %v without a response, the counts are shown: %v, and a scrape takes %v", age, shown, time.Since(began))
 			}
 		}
-		time.Sleep(edgeCountsTimeout)
-		synctest.Wait() // until the last count has given up
+		synctest.Sleep(edgeCountsTimeout) // until the last count has given up
 		r.before, n.status.State = nil, "Follower"
 		if strings.Contains(scrape(), "holdfast_edges") {
 			t.Error("a follower reports the edges")

@@ -579,8 +579,7 @@ func TestFeed_HeartbeatAdvancesPosition(t *testing.T) {
 		}
 		for range 3 {
 			put(n, "b", fmt.Sprint(n.revision))
-			time.Sleep(time.Millisecond)
-			synctest.Wait()
+			synctest.Sleep(time.Millisecond)
 			if got, want := p.got.String(), fmt.Sprintf(":\n: staleness 0\nid: %d\n\n", n.revision); got != want {
 				t.Errorf("%q, want %q", got, want)
 			}

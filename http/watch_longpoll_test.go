@@ -47,8 +47,7 @@ const longSleep = 10 * time.Second
 func sleeps(t *testing.T, send func()) {
 	t.Helper()
 	send()
-	time.Sleep(longSleep)
-	synctest.Wait()
+	synctest.Sleep(longSleep)
 }
 
 func TestLongPoll_ReturnsAtNextChange(t *testing.T) {

@@ -589,8 +589,7 @@ func TestRead_FailsOnDivergedReplica(t *testing.T) {
 				t.Errorf("%+v: %v", o, err)
 			}
 		}
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		if s := r.ReplicaStatus(); s.Status != "diverged" || s.Diverged != 7 {
 			t.Errorf("%+v", s)
 		}
@@ -598,8 +597,7 @@ func TestRead_FailsOnDivergedReplica(t *testing.T) {
 			t.Errorf("wrong contents were certified at %v", now)
 		}
 		n.diverged.Store(0)
-		time.Sleep(DefaultProbeInterval)
-		synctest.Wait()
+		synctest.Sleep(DefaultProbeInterval)
 		if _, err := r.Read(t.Context(), stale, nothing); err != nil || r.ReplicaStatus().Status != "level" {
 			t.Errorf("repaired: %v, %+v", err, r.ReplicaStatus())
 		}
@@ -652,8 +650,7 @@ func TestReplicaStatus_KeepsRecordOfStateTransfer(t *testing.T) {
 		delta := command.CatchUp{Kind: command.CopyDelta, Records: 10}
 		n.CaughtUp(delta)
 		n.reachable.Store(true)
-		time.Sleep(DefaultProbeInterval)
-		synctest.Wait()
+		synctest.Sleep(DefaultProbeInterval)
 		if got := r.ReplicaStatus().LastCatchUp; got != delta {
 			t.Errorf("after a return by delta: %+v", got)
 		}
@@ -731,8 +728,7 @@ func TestReplica_PausedStopsProbesAndRejectsLeaderReads(t *testing.T) {
 			t.Errorf("as it is resumed: %+v, and it asked %d times", s, n.asks.Load()-asked)
 		}
 		n.reachable.Store(true)
-		time.Sleep(DefaultProbeInterval)
-		synctest.Wait()
+		synctest.Sleep(DefaultProbeInterval)
 		if info, err := r.Read(t.Context(), stale, nothing); err != nil || info.Staleness > 0 {
 			t.Errorf("once it has the leader's answer: %+v, %v", info, err)
 		}

@@ -877,8 +877,7 @@ func TestState_FlushesAtTheDefaultAge(t *testing.T) {
 			defer s.Close()
 			putKey(t, s, "k", "v")
 			for want, wait := range []time.Duration{age - 1, 1} {
-				time.Sleep(wait)
-				synctest.Wait()
+				synctest.Sleep(wait)
 				if got := s.Stats().Flushes; got != uint64(want) {
 					t.Errorf("Rescue %v: %d flushes, want %d", rescue, got, want)
 				}

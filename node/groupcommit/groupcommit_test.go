@@ -159,17 +159,14 @@ func TestGroup_ProposesWhenQueuedWritesMatchThoseInFlight(t *testing.T) {
 		expect("as many wait as are on their way", 1, 1, 2)
 		write(5, 1)
 		expect("three entries are under way", 1, 1, 2)
-		time.Sleep(time.Second - 100*time.Millisecond) // the first entry completes
-		synctest.Wait()
+		synctest.Sleep(time.Second - 100*time.Millisecond) // the first entry completes
 		expect("five wait, three are on their way", 1, 1, 2, 5)
 		write(4, 1)
-		time.Sleep(100 * time.Millisecond) // the second and third entries complete
-		synctest.Wait()
+		synctest.Sleep(100 * time.Millisecond) // the second and third entries complete
 		expect("four wait, five are on their way", 1, 1, 2, 5)
 		write(1, command.MaxEntry)
 		expect("what waits fills an entry", 1, 1, 2, 5, 4)
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		expect("at the end", 1, 1, 2, 5, 4, 1)
 	})
 }

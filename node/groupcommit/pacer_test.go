@@ -124,11 +124,9 @@ func TestPacer_LimitsWaitForAbsentWriters(t *testing.T) {
 			go g.Submit(t.Context(), putOf("k", 1))
 		}
 		synctest.Wait()
-		time.Sleep(a.takes)
-		synctest.Wait()
+		synctest.Sleep(a.takes)
 		// The other 15 writes were queued behind the first, and share one entry.
-		time.Sleep(a.takes)
-		synctest.Wait()
+		synctest.Sleep(a.takes)
 		began := time.Now()
 		if _, err := g.Submit(t.Context(), putOf("k", 1)); err != nil {
 			t.Fatal(err)

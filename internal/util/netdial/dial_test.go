@@ -37,8 +37,7 @@ func TestResolver_UsesPreviousResultOnlyWhileSlow(t *testing.T) {
 			if (err != nil) != (step.want == "") || (err == nil && ips[0].String() != step.want) {
 				t.Errorf("step %d: %v, %v", i, ips, err)
 			}
-			time.Sleep(time.Minute)
-			synctest.Wait()
+			synctest.Sleep(time.Minute)
 		}
 	})
 }

@@ -2,6 +2,7 @@ package core_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -13,7 +14,7 @@ func TestAvailability_ReportsStalledCommitsSoonerIfItKnowsTheCause(t *testing.T)
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *core.Layer) {
 		n.Raft.Uncommitted.Set(1)
 		l.Availability.Update(l.Cluster.Links(), time.Now())
-		coretest.Advance(4 * n.Cfg.Heartbeat)
+		synctest.Sleep(4 * n.Cfg.Heartbeat)
 		full := func(r *core.Report) { r.Disk = command.DiskFull }
 		n.Report("n2", full)
 		coretest.Equal(t, "problem while a majority is healthy", l.Availability.CurrentProblem().Kind, core.NoProblem)
@@ -26,7 +27,7 @@ func TestAvailability_RejectsWritesEarlyOnlyAfterALongOutage(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *core.Layer) {
 		n.Follow("")
 		writeAfter := func(d time.Duration) error {
-			coretest.Advance(d)
+			synctest.Sleep(d)
 			l.Availability.Update(l.Cluster.Links(), time.Now())
 			return l.Availability.Await(t.Context())
 		}

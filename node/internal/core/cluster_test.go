@@ -2,6 +2,7 @@ package core_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -37,9 +38,9 @@ func TestClusterView_RemembersADistantLeaderBetweenHeartbeats(t *testing.T) {
 		n.Raft.Set(raft.Follower, 2, "")
 		coretest.Equal(t, "leader without a long link", l.Cluster.LeaderID(), "")
 		l.Cluster.SetRoundTrip(time.Second)
-		coretest.Advance(2 * time.Second)
+		synctest.Sleep(2 * time.Second)
 		coretest.Equal(t, "leader", l.Cluster.LeaderID(), "n2")
-		coretest.Advance(2 * time.Second)
+		synctest.Sleep(2 * time.Second)
 		coretest.Equal(t, "leader after the timeout", l.Cluster.LeaderID(), "")
 		l.Cluster.SetRoundTrip(time.Minute)
 		coretest.Equal(t, "leader after the round trip has grown", l.Cluster.LeaderID(), "")
@@ -48,9 +49,9 @@ func TestClusterView_RemembersADistantLeaderBetweenHeartbeats(t *testing.T) {
 
 func TestClusterView_DoesNotStampWithTheClockOfAnEndedTerm(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *core.Layer) {
-		coretest.Advance(time.Minute)
+		synctest.Sleep(time.Minute)
 		n.Put("k", "v")
-		coretest.Advance(time.Minute)
+		synctest.Sleep(time.Minute)
 		stamp, _ := l.Cluster.Stamp()
 		coretest.Equal(t, "stamp", stamp, command.Stamp(2*time.Minute))
 		n.Raft.Set(raft.Leader, 3, "n1")

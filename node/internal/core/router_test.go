@@ -3,6 +3,7 @@ package core_test
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -55,7 +56,7 @@ func TestRouter_AbandonsACallWhenAnotherLeaderIsKnown(t *testing.T) {
 			return coretest.Err(l.Router.CallLeader(t.Context(), "n2", peerproto.MethodReadIndex, nil))
 		})
 		l.Router.FollowLeader("n2")
-		coretest.Advance(time.Second)
+		synctest.Sleep(time.Second)
 		coretest.Equal(t, "calls ended under the same leader", len(done), 0)
 		l.Router.FollowLeader("n3")
 		coretest.Is(t, <-done, command.ErrNotLeader)

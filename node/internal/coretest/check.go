@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
-	"time"
 )
 
 // Must ends the test if err is not nil.
@@ -51,10 +50,4 @@ func Go(fn func() error) <-chan error {
 	go func() { done <- fn() }()
 	synctest.Wait()
 	return done
-}
-
-// Advance lets virtual time pass, and waits until all goroutines are blocked.
-func Advance(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
 }

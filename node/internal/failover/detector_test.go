@@ -3,6 +3,7 @@ package failover
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-db/holdfast/internal/peerproto"
@@ -13,10 +14,10 @@ import (
 func watchN2(n *coretest.Node, l *Layer) func(peerproto.Liveness) {
 	n.Follow("n2")
 	n.Spawn(l.Detector.Run)
-	coretest.Advance(0)
+	synctest.Sleep(0)
 	return func(p peerproto.Liveness) {
 		n.Transport.Watchers.Get("n2")(p)
-		coretest.Advance(0)
+		synctest.Sleep(0)
 	}
 }
 
@@ -54,11 +55,11 @@ func TestFailureDetector_ForcesOneElectionOnceAMajorityAgrees(t *testing.T) {
 		n.Transport.Respond(peerproto.MethodAssessLeader, LeaderView{Term: 2})
 		n.Transport.Respond(peerproto.MethodReserveTerm, []byte{1})
 		tell(peerproto.Liveness{Refused: true})
-		coretest.Advance(5 * time.Second)
+		synctest.Sleep(5 * time.Second)
 		coretest.Equal(t, "elections while n3 sees the leader", len(n.Transport.Did("InjectTimeoutNow")), 0)
 
 		n.Transport.Respond(peerproto.MethodAssessLeader, leaderless(l))
-		coretest.Advance(5 * time.Second)
+		synctest.Sleep(5 * time.Second)
 		coretest.Equal(t, "elections", len(n.Transport.Did("InjectTimeoutNow")), 1)
 	})
 }
@@ -69,7 +70,7 @@ func TestFailureDetector_ForcesNoElectionWithoutAReservation(t *testing.T) {
 		n.Transport.Respond(peerproto.MethodAssessLeader, leaderless(l))
 		n.Transport.Respond(peerproto.MethodReserveTerm, []byte{0})
 		tell(peerproto.Liveness{Refused: true})
-		coretest.Advance(5 * time.Second)
+		synctest.Sleep(5 * time.Second)
 		coretest.Says(t, n.Transport.Sent(peerproto.MethodReserveTerm), "n3")
 		coretest.Equal(t, "elections", len(n.Transport.Did("InjectTimeoutNow")), 0)
 		coretest.Equal(t, "the term is free for n3", reserves(t, l, "n3", leaderless(l)), true)
@@ -88,7 +89,7 @@ func TestFailureDetector_IgnoresLateReportAboutFormerLeader(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		tell := watchN2(n, l)
 		n.Follow("n3")
-		coretest.Advance(0)
+		synctest.Sleep(0)
 		tell(peerproto.Liveness{Refused: true})
 		coretest.Equal(t, "polled voters", n.Transport.Sent(peerproto.MethodAssessLeader), nil)
 	})

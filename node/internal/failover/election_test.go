@@ -2,6 +2,7 @@ package failover
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-db/holdfast/internal/peerproto"
@@ -78,7 +79,7 @@ func TestReserveTerm_AdmitsOneCandidateAtATime(t *testing.T) {
 		coretest.Equal(t, "first candidate", reserves(t, l, "n3", leaderless(l)), true)
 		coretest.Equal(t, "second candidate", reserves(t, l, "n2", leaderless(l)), false)
 		coretest.Equal(t, "this node", l.Detector.MayStand(), false)
-		coretest.Advance(silentBeats * n.Beat())
+		synctest.Sleep(silentBeats * n.Beat())
 		coretest.Equal(t, "second candidate after the expiry", reserves(t, l, "n2", leaderless(l)), true)
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-db/holdfast/node/internal/core"
@@ -24,7 +25,7 @@ func watchLinks(n *coretest.Node, l *Layer) *probedLinks {
 	p := &probedLinks{MonitoredCaller: n.Transport}
 	l.LinkWatcher.transport = p
 	n.Spawn(l.LinkWatcher.Run)
-	coretest.Advance(0)
+	synctest.Sleep(0)
 	return p
 }
 
@@ -34,7 +35,7 @@ func TestLinkWatcher_VoterProbesOtherVotersUntilItFails(t *testing.T) {
 		p := watchLinks(n, l)
 		coretest.Equal(t, "probed", p.ids.Get(), []string{"n2", "n3"})
 		n.Fail(errors.New("no disk"), false)
-		coretest.Advance(time.Second)
+		synctest.Sleep(time.Second)
 		coretest.Equal(t, "probed after the failure", p.ids.Get(), nil)
 	})
 }
@@ -46,7 +47,7 @@ func TestLinkWatcher_LearnerProbesTheLeaderOnlyWhileRequestsFail(t *testing.T) {
 		coretest.Equal(t, "probed while healthy", p.ids.Get(), nil)
 		for range 3 {
 			l.Availability.RecordProbe(time.Now(), 0, "", coretest.ErrUnreachable)
-			coretest.Advance(time.Second)
+			synctest.Sleep(time.Second)
 		}
 		coretest.Equal(t, "probed", p.ids.Get(), []string{"n2"})
 	}, coretest.AsLearner)

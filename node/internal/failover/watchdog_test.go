@@ -2,6 +2,7 @@ package failover
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -13,7 +14,7 @@ import (
 
 // replicate lets time pass in which n2 and n3 respond and have the whole log, except that change alters the progress of n3.
 func replicate(n *coretest.Node, d time.Duration, change func(*peerproto.Replication)) {
-	for end := time.Now().Add(d); time.Now().Before(end); coretest.Advance(n.Beat()) {
+	for end := time.Now().Add(d); time.Now().Before(end); synctest.Sleep(n.Beat()) {
 		for _, id := range []string{"n2", "n3"} {
 			r := peerproto.Replication{Term: 1, Index: n.Raft.LastIndex()}
 			if id == "n3" {
@@ -43,7 +44,7 @@ func TestWatchdog_ReconnectsAndThenRestartsStalledMember(t *testing.T) {
 func TestWatchdog_SparesMemberWhoseLagHasAnotherCause(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		n.Spawn(l.Watchdog.Run)
-		coretest.Advance(5 * time.Second)
+		synctest.Sleep(5 * time.Second)
 		coretest.Equal(t, "steps for silent members", l.Watchdog.Steps.Load(), 0)
 		replicate(n, 5*time.Second, func(r *peerproto.Replication) { r.Index, r.Busy = 1, true })
 		coretest.Equal(t, "steps during a slow request", l.Watchdog.Steps.Load(), 0)
@@ -89,7 +90,7 @@ func TestWatchdog_RestartsOnlyForTheLeaderAndAfterAStateTransfer(t *testing.T) {
 func TestWatchdog_KeepsItsLongestDelayDuringALongStall(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, _ *coretest.Node, l *Layer) {
 		const stall = 5 * time.Hour
-		for end := time.Now().Add(stall); time.Now().Before(end); coretest.Advance(time.Minute) {
+		for end := time.Now().Add(stall); time.Now().Before(end); synctest.Sleep(time.Minute) {
 			l.Watchdog.observe("n3", 1, 1, true, time.Now(), 3*time.Second, func(string, int) {})
 		}
 		if steps := l.Watchdog.Steps.Load(); steps > uint64(stall/maxStepDelay)+10 {

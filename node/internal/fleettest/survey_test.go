@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-db/holdfast/feature/edges/fleet"
@@ -51,7 +52,7 @@ func TestEdgeSurvey_SkipsRemoteMemberThatJustReportedNoEdges(t *testing.T) {
 		n.Report("l1", func(r *core.Report) { r.NoEdges = true })
 		survey(t, l)
 		coretest.Equal(t, "asked", n.Transport.Sent(peerproto.MethodDeflatedReports), nil)
-		coretest.Advance(2 * core.ReportGrace)
+		synctest.Sleep(2 * core.ReportGrace)
 		survey(t, l)
 		coretest.Equal(t, "asked once the report is old", n.Transport.Sent(peerproto.MethodDeflatedReports), []string{"l1"})
 	})
@@ -63,9 +64,9 @@ func TestEdgeSurvey_ReportsACloneOnceTheEdgeOutlivesItsRivalsRequest(t *testing.
 		feed(n, command.EdgeReport{ID: "e1-a", State: command.EdgeLevel}, edgeinfo.EdgeConnection{Began: 60, Alive: 2, Open: true})
 		coretest.Is(t, l.Edges.RegisterEdge(n.Ctx, edge("e1-b", "shop")), command.ErrNameInUse)
 		coretest.Equal(t, "cloned while the first host may be dead", survey(t, l).Edges[0].Cloned, false)
-		coretest.Advance(3 * time.Second)
+		synctest.Sleep(3 * time.Second)
 		coretest.Equal(t, "cloned", survey(t, l).Edges[0].Cloned, true)
-		coretest.Advance(12 * time.Second)
+		synctest.Sleep(12 * time.Second)
 		coretest.Equal(t, "cloned 15 s after the last request", survey(t, l).Edges[0].Cloned, false)
 	})
 }

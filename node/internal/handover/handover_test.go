@@ -3,6 +3,7 @@ package handover
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -60,7 +61,7 @@ func TestHandover_AdmitsWritesWhileTheTargetCatchesUp(t *testing.T) {
 		coretest.Must(t, write(t.Context(), l))
 
 		n.Transport.Progress.Set("n2", peerproto.Replication{Term: 1, Index: before})
-		coretest.Advance(2 * core.RetryInterval)
+		synctest.Sleep(2 * core.RetryInterval)
 		coretest.Equal(t, "elections while the target lacks that write", n.Transport.Did("TimeoutNow"), nil)
 		n.Transport.Progress.Set("n2", peerproto.Replication{Term: 1, Index: before + 1})
 		coretest.Must(t, <-done)

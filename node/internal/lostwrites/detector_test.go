@@ -3,6 +3,7 @@ package lostwrites
 import (
 	"encoding/hex"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -79,12 +80,12 @@ func TestDetector_PassesACompetingHomeSiteOnlyOnce(t *testing.T) {
 		competitor := command.Rival{Node: "r1", Revision: 1000, Promoted: time.Now()}
 		n.Transport.Competitor.Set(competitor)
 		n.Spawn(l.LostWrites.WatchCompetingHomes)
-		coretest.Advance(2 * time.Second)
+		synctest.Sleep(2 * time.Second)
 		jump := n.Store.LastJump()
 		coretest.Equal(t, "passed the competing home site", jump > competitor.Revision, true)
 		competitor.Revision = 2 * jump
 		n.Transport.Competitor.Set(competitor)
-		coretest.Advance(2 * time.Second)
+		synctest.Sleep(2 * time.Second)
 		coretest.Equal(t, "jump after that of the competing home site", n.Store.LastJump(), jump)
 	})
 }

@@ -2,6 +2,7 @@ package lostwrites
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -57,9 +58,9 @@ func TestCoverLocks_WithholdsOnlyTheKeyOfAHolderWithoutATTL(t *testing.T) {
 
 func TestCoverLocks_LateWitnessPausesOnlyItsKey(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
-		coretest.Advance(time.Minute)
+		synctest.Sleep(time.Minute)
 		report(t, n, l, command.Witness{Revision: 1000})
-		coretest.Advance(10 * time.Minute)
+		synctest.Sleep(10 * time.Minute)
 		endPause(t, l)
 		report(t, n, l, lostLock("1h"))
 		coretest.Equal(t, "pause of the lost lock", pausedFor(t, l, "job"), 50*time.Minute)

@@ -2,6 +2,7 @@ package membership
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -14,7 +15,7 @@ func startPilot(n *coretest.Node, l *Layer) *pilot {
 	manage(n, l)
 	l.Pilots.raft = n.Raft
 	l.Pilots.BeginPilot(n.Raft.CurrentTerm())
-	coretest.Advance(0)
+	synctest.Sleep(0)
 	return l.Pilots.Pilot.Load()
 }
 
@@ -46,7 +47,7 @@ func TestPilot_DoesNotCountTheSilenceOfAPausedLearner(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		n.SetMember(coretest.Learner("l1", "east"))
 		n.Report("l1")
-		coretest.Advance(time.Hour)
+		synctest.Sleep(time.Hour)
 		p := &pilot{runner: &l.Pilots}
 		silence := func() time.Duration {
 			health, _ := promoter.HealthOf(p.KnownServers()["l1"])

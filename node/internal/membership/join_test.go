@@ -2,6 +2,7 @@ package membership
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -15,11 +16,11 @@ func TestJoiner_MemberWithoutALeaderExitsOnlyIfItWasRemoved(t *testing.T) {
 		n.Follow("")
 		n.Transport.Respond(peerproto.MethodJoin, command.ErrWrongCluster)
 		n.Spawn(l.Joiner.Run)
-		coretest.Advance(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		coretest.Says(t, n.Transport.Sent(peerproto.MethodJoin), "n2.test:8300 n3.test:8300")
 		coretest.Must(t, n.Failure())
 		n.Transport.Respond(peerproto.MethodJoin, command.ErrRemoved)
-		coretest.Advance(3 * time.Second)
+		synctest.Sleep(3 * time.Second)
 		coretest.Is(t, n.Failure(), command.ErrRemoved)
 	})
 }
@@ -29,7 +30,7 @@ func TestJoiner_DroppedLearnerKeepsServingIfItsNameIsTaken(t *testing.T) {
 		n.Apply(&command.MemberRemove{ID: n.ID})
 		n.Transport.Respond(peerproto.MethodJoin, command.ErrNameInUse)
 		n.Spawn(l.Joiner.Run)
-		coretest.Advance(3 * time.Second)
+		synctest.Sleep(3 * time.Second)
 		coretest.Must(t, n.Failure())
 		coretest.Says(t, n.Facts.RefusedBecause(), command.ErrNameInUse.Error())
 	}, coretest.AsLearner)
@@ -45,7 +46,7 @@ func TestJoiner_RemembersAnEarlierClusterUntilStartedAnyway(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		coretest.Must(t, n.Identity.SetPredecessor(nodestatus.Predecessor{Evidence: "l1 knows n1"}))
 		coretest.Must(t, l.Joiner.RecallPredecessor())
-		coretest.Advance(predecessorWait)
+		synctest.Sleep(predecessorWait)
 		coretest.Says(t, l.Joiner.formCluster(n.Ctx, "", map[string]command.Member{n.ID: n.Cfg.Self}), "l1 knows n1")
 		n.Cfg.StartAnyway = true
 		coretest.Must(t, l.Joiner.RecallPredecessor())

@@ -3,6 +3,7 @@ package membership
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
@@ -97,7 +98,7 @@ func TestReadmit_CoversTheNamedLearnerForALimitedTime(t *testing.T) {
 		coretest.Must(t, coretest.Err(l.Lockouts.Readmit(n.Ctx, command.ReadmissionRequest{Node: "l1", TTL: "10m"})))
 		coretest.Equal(t, "l1", readmitted("l1"), true)
 		coretest.Equal(t, "l2", readmitted("l2"), false)
-		coretest.Advance(10 * time.Minute)
+		synctest.Sleep(10 * time.Minute)
 		coretest.Equal(t, "l1 after the TTL", readmitted("l1"), false)
 	})
 }

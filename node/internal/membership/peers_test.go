@@ -2,6 +2,7 @@ package membership
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -62,11 +63,11 @@ func TestPeers_ListsADroppedNodeWhileItKeepsCalling(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		caller := command.Hello{ID: "l1", Name: "l1", Site: "east", ClusterID: coretest.ClusterID}
 		l.Peers.NoteIfDropped(caller)
-		coretest.Advance(droppedGrace)
+		synctest.Sleep(droppedGrace)
 		coretest.Equal(t, "after one call", l.Peers.DroppedNames(), nil)
 		l.Peers.NoteIfDropped(caller)
 		coretest.Equal(t, "after two calls", l.Peers.DroppedNames(), []string{"east/l1"})
-		coretest.Advance(droppedMemory + time.Second)
+		synctest.Sleep(droppedMemory + time.Second)
 		coretest.Equal(t, "after it has stopped", l.Peers.DroppedNames(), nil)
 	})
 }

@@ -3,6 +3,7 @@ package membership
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
@@ -33,7 +34,7 @@ func TestRoster_FinishesTheRemovalOfAnEarlierLeader(t *testing.T) {
 		n.Apply(&command.MemberRemove{ID: "n3"})
 		n.Lead()
 		n.Spawn(l.Joiner.Run)
-		coretest.Advance(0)
+		synctest.Sleep(0)
 		coretest.Equal(t, "servers", serverIDs(l), []string{"n1", "n2"})
 		coretest.Equal(t, "disconnected", n.Transport.Did("Disconnect"), []string{"n3"})
 	})

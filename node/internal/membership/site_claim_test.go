@@ -2,6 +2,7 @@ package membership
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -26,10 +27,10 @@ func TestClaim_ExcludesOtherSeedsUntilItsHolderReleasesIt(t *testing.T) {
 func TestClaim_SurvivesARestartUntilItExpires(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		coretest.Must(t, l.Promotion.AnswerClaim(claimBy("a")))
-		coretest.Advance(claimTTL - time.Second)
+		synctest.Sleep(claimTTL - time.Second)
 		restarted := &Promotion{Env: n.Env, identity: n.Identity}
 		coretest.Is(t, restarted.AnswerClaim(claimBy("b")), command.ErrPlanChanged)
-		coretest.Advance(time.Second)
+		synctest.Sleep(time.Second)
 		coretest.Must(t, restarted.AnswerClaim(claimBy("b")))
 	}, coretest.AsLearner)
 }

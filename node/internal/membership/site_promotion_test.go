@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -46,7 +47,7 @@ func TestPromoteSite_StartsOnlyWithTheConfirmationOfItsPlan(t *testing.T) {
 		coretest.Must(t, coretest.Err(l.Promotion.PromoteSite(n.Ctx, "east", plan.Confirm, false)))
 		coretest.Equal(t, "stored epoch", n.Identity.Promotion().Epoch, 2)
 		coretest.Is(t, n.Facts.FencedOff(), command.ErrStopping)
-		coretest.Advance(restartGrace)
+		synctest.Sleep(restartGrace)
 		coretest.Equal(t, "restarts", len(n.Fatal()), 1)
 	}, coretest.AsLearner)
 }

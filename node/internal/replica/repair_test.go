@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -27,12 +28,12 @@ func TestRepairer_ReplacesAStateOnlyOnceTheVotersHaveDecided(t *testing.T) {
 		common := diverge(t, n)
 		n.Spawn(l.Repairer.Run)
 		coretest.Must(t, l.Verifier.ApplyComparison(reportOf(n), core.Disputed))
-		coretest.Advance(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		coretest.Equal(t, "disputed value", string(n.Get("k").Value), "wrong")
 		coretest.Equal(t, "recorded revision", n.Identity.Diverged(), common+1)
 
 		coretest.Must(t, l.Verifier.ApplyComparison(reportOf(n), core.Differs))
-		coretest.Advance(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		coretest.Equal(t, "value", string(n.Get("k").Value), "right")
 		coretest.Equal(t, "recorded revision after the repair", n.Identity.Diverged(), 0)
 	})
@@ -73,7 +74,7 @@ func TestRepairer_DeposesALeaderThatDiffersFromTheMajority(t *testing.T) {
 		other.Lineage[0]++
 		for i, id := range []string{"n2", "n3"} {
 			l.Verifier.RecordReport(id, other, 0)
-			coretest.Advance(time.Second)
+			synctest.Sleep(time.Second)
 			coretest.Equal(t, "leads after the report of "+id, l.Cluster.IsLeader(), i == 0)
 		}
 	})

@@ -4,6 +4,7 @@ import (
 	"io"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-db/holdfast/node/internal/core"
@@ -13,7 +14,7 @@ import (
 func TestBackfill_LeavesTheLinkToTheLogWhileTheNodeIsBehind(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		l.Availability.RecordProbe(time.Now(), n.Raft.LastIndex()+1, "", nil)
-		coretest.Advance(2 * core.TrailingLimit)
+		synctest.Sleep(2 * core.TrailingLimit)
 		stream := yieldingReader{io.NopCloser(strings.NewReader("history")), t.Context(), l.Availability.Results}
 		done := coretest.Go(func() error { return coretest.Err(io.ReadAll(stream)) })
 		coretest.Equal(t, "streams read while behind", len(done), 0)

@@ -2,6 +2,7 @@ package request
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -29,7 +30,7 @@ func TestWriteGate_AdmitsDeletesInRoundsOnAFullDisk(t *testing.T) {
 		n.Disk.Status.Set(nodestatus.Disk{State: command.DiskFull, Reserve: deleteRoundShare})
 		coretest.Must(t, propose(t.Context(), l, &command.Delete{Key: "a"}))
 		done := coretest.Go(func() error { return propose(t.Context(), l, &command.Delete{Key: "b"}) })
-		coretest.Advance(time.Second)
+		synctest.Sleep(time.Second)
 		coretest.Equal(t, "deletes beyond the round", len(done), 0)
 		coretest.Equal(t, "exhausted", l.Gate.Deletes.IsExhausted(), true)
 		l.Gate.Deletes.NextRound()

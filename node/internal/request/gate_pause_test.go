@@ -2,6 +2,7 @@ package request
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -23,7 +24,7 @@ func TestWriteGate_RefusesOnlyLocksDuringAPause(t *testing.T) {
 		coretest.Is(t, propose(t.Context(), l, &command.Lock{Key: "lock", Session: session, Wait: true}), command.ErrBusy)
 		coretest.Is(t, propose(t.Context(), l, &command.Put{Key: "s" + command.SemaphoreSuffix, Value: []byte(`{"Holders":{"new":true}}`)}), command.ErrBusy)
 		coretest.Must(t, propose(t.Context(), l, &command.Put{Key: "k"}))
-		coretest.Advance(time.Minute)
+		synctest.Sleep(time.Minute)
 		coretest.Must(t, propose(t.Context(), l, acquire("lock", session)))
 	})
 }

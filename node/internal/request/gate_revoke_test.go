@@ -2,6 +2,7 @@ package request
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -25,7 +26,7 @@ func TestWriteGate_WithholdsOnlyTheQueuedLockOfASessionThatAnotherTokenDestroys(
 				n.Apply(acquire(key, s.ID))
 			}
 			coretest.Must(t, propose(asToken(t.Context(), c.destroyer), l, &command.SessionDestroy{ID: s.ID}))
-			coretest.Advance(2 * s.LockDelay)
+			synctest.Sleep(2 * s.LockDelay)
 			coretest.Is(t, propose(t.Context(), l, acquire(key, newSession(n, "n1"))), c.want)
 		}
 	})

@@ -3,6 +3,7 @@ package request
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -35,7 +36,7 @@ func TestProposer_RepeatsAWriteOnlyOnceItCanNoLongerBeApplied(t *testing.T) {
 		done := coretest.Go(func() error { return propose(t.Context(), l, &command.Put{Key: "k"}) })
 		n.Transport.Respond(peerproto.MethodPropose, command.AppendResult(nil, command.Result{OK: true}))
 		n.Follow("n3")
-		coretest.Advance(time.Second)
+		synctest.Sleep(time.Second)
 		coretest.Equal(t, "attempts before the new term's entry", n.Transport.Sent(peerproto.MethodPropose), []string{"n2"})
 		n.Apply(&command.Term{})
 		coretest.Must(t, <-done)

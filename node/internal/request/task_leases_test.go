@@ -2,6 +2,7 @@ package request
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-db/holdfast/internal/tasklease"
@@ -29,9 +30,9 @@ func TestTaskLeases_StayWithTheirHolderUnderANewLeader(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		coretest.Equal(t, "granted to a newcomer", claims(t, l, "n3", false), false)
 		coretest.Equal(t, "granted to the holder", claims(t, l, "n2", true), true)
-		coretest.Advance(tasklease.Duration - time.Millisecond)
+		synctest.Sleep(tasklease.Duration - time.Millisecond)
 		coretest.Equal(t, "granted during the lease", claims(t, l, "n3", true), false)
-		coretest.Advance(time.Millisecond)
+		synctest.Sleep(time.Millisecond)
 		coretest.Equal(t, "granted after the lease", claims(t, l, "n3", false), true)
 	})
 }
@@ -39,12 +40,12 @@ func TestTaskLeases_StayWithTheirHolderUnderANewLeader(t *testing.T) {
 func TestTaskLeases_LetALearnerTakeOverFromAVoterOnlyOnce(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		n.SetMember(coretest.Learner("l1", "east"))
-		coretest.Advance(taskGrace)
+		synctest.Sleep(taskGrace)
 		coretest.Equal(t, "granted to the voter", claims(t, l, "n2", true), true)
 		coretest.Equal(t, "taken over", claims(t, l, "l1", false), true)
-		coretest.Advance(tasklease.Duration)
+		synctest.Sleep(tasklease.Duration)
 		coretest.Equal(t, "given back at once", claims(t, l, "n2", false), false)
-		coretest.Advance(taskGrace)
+		synctest.Sleep(taskGrace)
 		coretest.Equal(t, "given back", claims(t, l, "n2", false), true)
 		coretest.Equal(t, "taken over again", claims(t, l, "l1", true), false)
 	})

@@ -2,6 +2,7 @@ package request
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
@@ -9,7 +10,7 @@ import (
 
 func TestWitnessGate_LeavesLocksToTheLostWritesDetectorWhileAPeerIsAhead(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
-		coretest.Advance(WitnessWait)
+		synctest.Sleep(WitnessWait)
 		session := newSession(n, "n1")
 		l.Witnesses.NoteHandshake(command.Hello{ClusterID: "other", Revision: 100})
 		coretest.Must(t, propose(t.Context(), l, acquire("a", session)))

@@ -4,6 +4,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -34,7 +35,7 @@ func TestCompactor_DropsHistoryForAVotersDiskButNotALearners(t *testing.T) {
 		n.Spawn(l.Compactor.ReclaimLoop)
 		dropsFor := func(id string) bool {
 			n.Report(id, func(r *core.Report) { r.FreeMiB = 1 })
-			coretest.Advance(reclaimSettle + reclaimPeriod)
+			synctest.Sleep(reclaimSettle + reclaimPeriod)
 			return n.Store.OldestRevision() > oldest
 		}
 		coretest.Equal(t, "dropped for a learner", dropsFor("l1"), false)
@@ -50,7 +51,7 @@ func TestCompactor_KeepsHistoryThatWouldFreeTooLittle(t *testing.T) {
 		oldest := n.Store.OldestRevision()
 		n.Report("n2", func(r *core.Report) { r.FreeMiB = 1 })
 		n.Spawn(l.Compactor.ReclaimLoop)
-		coretest.Advance(reclaimSettle + reclaimPeriod)
+		synctest.Sleep(reclaimSettle + reclaimPeriod)
 		coretest.Equal(t, "oldest revision", n.Store.OldestRevision(), oldest)
 	})
 }
@@ -62,11 +63,11 @@ func TestCompactor_DropsChunksOnceTheirNodeRunsNoRestore(t *testing.T) {
 		n.Spawn(l.Compactor.ReclaimLoop)
 		for _, response := range []any{true, coretest.ErrUnreachable} {
 			n.Transport.Respond(peerproto.MethodRestoring, response)
-			coretest.Advance(stagedPeriod)
+			synctest.Sleep(stagedPeriod)
 			coretest.Equal(t, "staged", stagedID(t, n), id)
 		}
 		n.Transport.Respond(peerproto.MethodRestoring, false)
-		coretest.Advance(stagedPeriod)
+		synctest.Sleep(stagedPeriod)
 		coretest.Equal(t, "staged after the node's restart", stagedID(t, n), "")
 	})
 }
@@ -76,10 +77,10 @@ func TestCompactor_TimesOutARestoreFromItsLastChunk(t *testing.T) {
 		n.Spawn(l.Compactor.ReclaimLoop)
 		for chunk := range uint64(2) {
 			n.Apply(&command.Stage{ID: "x", Piece: chunk, Data: []byte{1}})
-			coretest.Advance(stagedTimeout - time.Minute)
+			synctest.Sleep(stagedTimeout - time.Minute)
 			coretest.Equal(t, "staged", stagedID(t, n), "x")
 		}
-		coretest.Advance(2 * time.Minute)
+		synctest.Sleep(2 * time.Minute)
 		coretest.Equal(t, "staged after the timeout", stagedID(t, n), "")
 	})
 }

@@ -2,6 +2,7 @@ package service
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -22,13 +23,13 @@ func elect(n *coretest.Node, l *Layer) {
 	n.Follow("")
 	n.Raft.Set(raft.Leader, n.Raft.CurrentTerm(), n.ID)
 	n.Spawn(l.Leadership.Run)
-	coretest.Advance(0)
+	synctest.Sleep(0)
 }
 
 // clusterTimeIn returns the cluster time that passes during d.
 func clusterTimeIn(l *Layer, d time.Duration) time.Duration {
 	before := l.Cluster.Tenure().Now()
-	coretest.Advance(d)
+	synctest.Sleep(d)
 	return time.Duration(l.Cluster.Tenure().Now() - before)
 }
 
@@ -39,10 +40,10 @@ func TestLeaderLoop_FollowsRaftWithoutNotifications(t *testing.T) {
 		coretest.Equal(t, "leads", l.Cluster.Leads(2), true)
 		coretest.Equal(t, "reports of the earlier term", len(l.Reports.All()), 0)
 		n.Raft.Set(raft.Leader, 4, n.ID)
-		coretest.Advance(time.Second)
+		synctest.Sleep(time.Second)
 		coretest.Equal(t, "leads after a reelection", l.Cluster.Leads(4), true)
 		n.Raft.Set(raft.Follower, 5, "n2")
-		coretest.Advance(time.Second)
+		synctest.Sleep(time.Second)
 		coretest.Equal(t, "tenure of a follower", l.Cluster.Tenure(), nil)
 	})
 }

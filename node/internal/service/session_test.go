@@ -2,6 +2,7 @@ package service
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -23,10 +24,10 @@ func TestRenewSession_RestartsTheTTL(t *testing.T) {
 		l.Sessions.Timers.Begin(1)
 		n.Spawn(l.Sessions.Run)
 		for range 4 {
-			coretest.Advance(19 * time.Second) // a session lasts for twice its TTL
+			synctest.Sleep(19 * time.Second) // a session lasts for twice its TTL
 			coretest.Must(t, coretest.Err(l.Sessions.RenewSession(n.Ctx, sessionID)))
 		}
-		coretest.Advance(21 * time.Second)
+		synctest.Sleep(21 * time.Second)
 		coretest.Is(t, coretest.Err(l.Sessions.RenewSession(n.Ctx, sessionID)), command.ErrSessionNotFound)
 	})
 }

@@ -101,8 +101,7 @@ func (s *fixture) hasEnded() map[string]time.Duration {
 
 // at sleeps until d after the start of the test, and waits for all work that is due by then.
 func (s *fixture) at(d time.Duration) {
-	time.Sleep(time.Until(s.began.Add(d)))
-	synctest.Wait()
+	synctest.Sleep(time.Until(s.began.Add(d)))
 }
 
 func (s *fixture) lives(id string) bool {

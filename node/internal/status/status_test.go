@@ -3,6 +3,7 @@ package status
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -52,7 +53,7 @@ func TestStatus_LearnerWithAFailedDiskIsReadyUnlessItsSiteHasNewerData(t *testin
 func TestSites_NewLeaderWaitsBeforeItCallsAMemberUnreachable(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		coretest.Equal(t, "at first", stateOf(t, l, "n2"), "unknown")
-		coretest.Advance(nodestatus.SilentAfter + time.Second)
+		synctest.Sleep(nodestatus.SilentAfter + time.Second)
 		coretest.Equal(t, "later", stateOf(t, l, "n2"), "unreachable")
 		n.Report("n2")
 		coretest.Equal(t, "after a report", stateOf(t, l, "n2"), "voter")
@@ -79,7 +80,7 @@ func TestReplicas_CountsWritesSinceTheLastReportOnlyForASilentLearner(t *testing
 			return all[0].Lag.Entries
 		}
 		coretest.Equal(t, "lag", lag(), 0)
-		coretest.Advance(nodestatus.SilentAfter + time.Second)
+		synctest.Sleep(nodestatus.SilentAfter + time.Second)
 		coretest.Equal(t, "lag while silent", lag(), 1)
 	})
 }

@@ -2,6 +2,7 @@ package storage
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/nodestatus"
@@ -14,7 +15,7 @@ func TestQuorumIsFull_OnceTheVoterWithSpaceFallsSilent(t *testing.T) {
 		n.Report("n2", withDisk(command.DiskFull))
 		n.Report("n3")
 		coretest.Equal(t, "full", l.Disk.QuorumIsFull(), false)
-		coretest.Advance(core.ReportTTL)
+		synctest.Sleep(core.ReportTTL)
 		n.Report("n2", withDisk(command.DiskFull))
 		coretest.Equal(t, "full without n3", l.Disk.QuorumIsFull(), true)
 	})

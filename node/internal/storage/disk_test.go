@@ -3,6 +3,7 @@ package storage
 import (
 	"io"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -18,7 +19,7 @@ import (
 // setDisk changes the state of the disk, and gives a running monitor the time to notice.
 func setDisk(n *coretest.Node, state command.DiskState) {
 	n.Disk.Status.Set(nodestatus.Disk{State: state})
-	coretest.Advance(2 * diskPeriod)
+	synctest.Sleep(2 * diskPeriod)
 }
 
 func withDisk(state command.DiskState) func(*core.Report) {
@@ -59,7 +60,7 @@ func TestDiskMonitor_PutsARecoveredDiskOnProbation(t *testing.T) {
 		setDisk(n, command.DiskOK)
 		coretest.Must(t, l.Handover.Ineligible())
 		coretest.Equal(t, "state", l.Disk.Disk().State, command.DiskUnsteady)
-		coretest.Advance(shortestProbation)
+		synctest.Sleep(shortestProbation)
 		coretest.Equal(t, "state after the probation", l.Disk.Disk().State, command.DiskOK)
 	})
 }
@@ -69,7 +70,7 @@ func TestDiskMonitor_NamesASuccessorAfterAFailedAppendHasDeposedIt(t *testing.T)
 		l.Disk.checkDisk(&diskHistory{}, l.Disk.Disk(), time.Now())
 		n.Raft.Set(raft.Follower, 1, "")
 		l.Disk.DiskFailed(io.ErrShortWrite)
-		coretest.Advance(time.Second)
+		synctest.Sleep(time.Second)
 		coretest.Equal(t, "voters asked to lead", n.Transport.Did("TimeoutNow"), []string{"n2", "n3"})
 		coretest.Equal(t, "state", l.Disk.Disk().State, command.DiskFailed)
 		coretest.Equal(t, "fatal errors", len(n.Fatal()), 0) // it keeps serving stale reads
@@ -90,7 +91,7 @@ func TestDiskMonitor_RejectsAWriteForGoodOnlyIfNoVoterMayHaveSpace(t *testing.T)
 		setDisk(n, command.DiskFull)
 		put := groupcommit.Write{Adds: true}
 		coretest.Is(t, l.Disk.CheckWrite(put), command.ErrNotLeader) // no voter has reported yet
-		coretest.Advance(core.ReportGrace)
+		synctest.Sleep(core.ReportGrace)
 		coretest.Is(t, l.Disk.CheckWrite(put), command.ErrDiskFull)
 		coretest.Must(t, l.Disk.CheckWrite(groupcommit.Write{Deletes: true}))
 		n.Report("n2", withDisk(command.DiskSlow))

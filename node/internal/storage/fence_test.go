@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -72,7 +73,7 @@ func TestFence_ReportsUnappliedLocksUntilTheNewLeaderHasHeard(t *testing.T) {
 		appendUnapplied(t, n, 1, &command.Put{Key: "lock", Mode: command.PutAcquire, Session: "s"})
 		l.Fence.Newer(forks)
 		n.Spawn(l.Fence.Run)
-		coretest.Advance(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		coretest.Equal(t, "loss reported before the leader has responded", n.Facts.LossReported.Load(), false)
 
 		var locks []string
@@ -84,7 +85,7 @@ func TestFence_ReportsUnappliedLocksUntilTheNewLeaderHasHeard(t *testing.T) {
 			}
 			return nil, err
 		})
-		coretest.Advance(2 * maxReportDelay)
+		synctest.Sleep(2 * maxReportDelay)
 		coretest.Equal(t, "reported locks", locks, []string{"lock"})
 		coretest.Equal(t, "loss reported", n.Facts.LossReported.Load(), true)
 	})

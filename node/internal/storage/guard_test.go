@@ -5,6 +5,7 @@ import (
 	"io"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -37,7 +38,7 @@ func TestStateGuard_RepeatsAnEntryUntilItsRecordIsRepaired(t *testing.T) {
 		coretest.Equal(t, "repair awaited", n.Facts.RepairAwaited.Load(), true)
 		unlock := l.Guard.LockState() // the waiting entry must not keep the repair out
 		machine.repaired.Store(true)
-		coretest.Advance(time.Second)
+		synctest.Sleep(time.Second)
 		coretest.Equal(t, "entries applied during the repair", len(done), 0)
 		unlock()
 		coretest.Must(t, <-done)

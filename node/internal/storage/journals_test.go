@@ -3,6 +3,7 @@ package storage
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -65,7 +66,7 @@ func TestJournalTracker_HoldsBackCompactionForALimitedTime(t *testing.T) {
 		a := addJournal(t, n)
 		coretest.Must(t, coretest.Err(l.Journals.RecordAck(t.Context(), a)))
 		coretest.Equal(t, "needed by a working journal", oldest(), a.Ack.Durable.Revision)
-		coretest.Advance(journalGrace)
+		synctest.Sleep(journalGrace)
 		coretest.Equal(t, "needed by a silent journal", oldest(), 100)
 		n.Lead()
 		coretest.Equal(t, "needed in a new term", oldest(), 0)
@@ -75,7 +76,7 @@ func TestJournalTracker_HoldsBackCompactionForALimitedTime(t *testing.T) {
 func TestJournalTracker_DoesNotWaitForASilentJournal(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		n.Apply(&command.SettingPut{Name: command.SettingsOfJournals + "silent", Value: []byte("{}")})
-		coretest.Advance(JournalLate)
+		synctest.Sleep(JournalLate)
 		coretest.Must(t, coretest.Err(l.Journals.RecordAck(t.Context(), addJournal(t, n))))
 		began := time.Now()
 		late, copied := l.Journals.LateJournals(n.Store.Revision())

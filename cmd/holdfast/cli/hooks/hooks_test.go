@@ -82,8 +82,7 @@ func TestReporter_RepeatsOnlyWhatHolds(t *testing.T) {
 		defer r.Close()
 		expect := func(want string) {
 			t.Helper()
-			time.Sleep(reportInterval)
-			synctest.Wait()
+			synctest.Sleep(reportInterval)
 			got := ""
 			for len(sent) > 0 {
 				got += <-sent

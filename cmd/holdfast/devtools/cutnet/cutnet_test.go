@@ -105,8 +105,7 @@ func read(c net.Conn) <-chan result {
 // stalled.
 func stalls(t *testing.T, c *Conn) {
 	t.Helper()
-	time.Sleep(10 * time.Millisecond) // virtual time, so that all sent data has arrived
-	synctest.Wait()
+	synctest.Sleep(10 * time.Millisecond) // virtual time, so that all sent data has arrived
 	if !c.Stalled() {
 		t.Fatal("nothing stalls")
 	}
