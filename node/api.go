@@ -126,7 +126,7 @@ func (n *Node) State() State { return n.parts.State }
 
 // HomeTime returns the time on the leader's clock.
 func (n *Node) HomeTime(ctx context.Context) (time.Time, error) {
-	return core.QueryLeader(ctx, &n.stack.Router, peerproto.MethodTime, core.HostTime)
+	return n.stack.Router.QueryLeader(ctx, peerproto.MethodTime, core.HostTime)
 }
 
 // DroppedNodes returns the value of command.ReplicaStatus.DroppedNodes.

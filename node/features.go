@@ -86,8 +86,8 @@ func AskOthers[A any](ctx context.Context, n *Node, method uint8) (answers []A, 
 }
 
 // AskLeader calls a JSON method on the leader. If this node leads, it calls local instead.
-func AskLeader[Q, A any](ctx context.Context, n *Node, method uint8, q Q, local func(context.Context, Q) (A, error)) (A, error) {
-	return core.AskLeader(ctx, &n.stack.Router, method, q, local)
+func (n *Node) AskLeader[Q, A any](ctx context.Context, method uint8, q Q, local func(context.Context, Q) (A, error)) (A, error) {
+	return n.stack.Router.AskLeader(ctx, method, q, local)
 }
 
 // AskMember calls a method on the member with the given ID, which may be this node. Handle must have added the method.

@@ -27,7 +27,7 @@ func TestLogin_LeaderVerifiesTheSite(t *testing.T) {
 		}{
 			{east, "", `"east"`}, {west, "", `"west"`}, {east, "shop", `"shop"`}, {east, "west", ""}, {west, "shop", ""},
 		} {
-			got, err := node.AskLeader[provenance.Login, json.RawMessage](t.Context(), test.at, peerproto.MethodLogin, provenance.Login{Site: test.claimed}, nil)
+			got, err := test.at.AskLeader[provenance.Login, json.RawMessage](t.Context(), peerproto.MethodLogin, provenance.Login{Site: test.claimed}, nil)
 			if string(got) != test.want || errors.Is(err, command.ErrForbidden) != (test.want == "") {
 				t.Errorf("a login at %s for the site %q gets %s, %v", test.at.Self().Name, test.claimed, got, err)
 			}

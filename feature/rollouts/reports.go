@@ -64,7 +64,7 @@ func (sr *Reports) PutReport(ctx context.Context, e sitereport.Entry, ttl time.D
 
 // SendReports passes the reports of this node, or of an edge that it feeds, to the leader.
 func (sr *Reports) SendReports(ctx context.Context, m sitereport.Message) (sitereport.Response, error) {
-	return node.AskLeader(ctx, sr.node, peerproto.MethodSendReports, m, func(ctx context.Context, m sitereport.Message) (sitereport.Response, error) {
+	return sr.node.AskLeader(ctx, peerproto.MethodSendReports, m, func(ctx context.Context, m sitereport.Message) (sitereport.Response, error) {
 		return sr.receive(ctx, sr.node.AsCaller(), m)
 	})
 }
@@ -82,7 +82,7 @@ func (sr *Reports) receive(_ context.Context, from command.Hello, m sitereport.M
 
 // ListReports asks the leader for the reports about the prefixes that begin with prefix, ordered by site.
 func (sr *Reports) ListReports(ctx context.Context, prefix string) ([]command.SiteReport, error) {
-	return node.AskLeader(ctx, sr.node, peerproto.MethodListReports, prefix, sr.list)
+	return sr.node.AskLeader(ctx, peerproto.MethodListReports, prefix, sr.list)
 }
 
 // list serves MethodListReports.

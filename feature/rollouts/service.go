@@ -75,7 +75,7 @@ func (ro *service) ServeRollouts(ctx context.Context, q rollout.Request) ([]comm
 	if q.Changes() {
 		method = peerproto.MethodChangeRollout
 	}
-	return node.AskLeader(ctx, ro.node, method, q, ro.serve)
+	return ro.node.AskLeader(ctx, method, q, ro.serve)
 }
 
 // answer serves MethodReadRollouts and MethodChangeRollout.

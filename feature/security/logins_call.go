@@ -22,7 +22,7 @@ func ForwardLogins(n *node.Node, serve LoginFunc) LoginFunc {
 	}
 	n.Handle(peerproto.MethodLogin, node.JSON(answer))
 	return func(ctx context.Context, l provenance.Login) (json.RawMessage, error) {
-		return node.AskLeader(ctx, n, peerproto.MethodLogin, l, func(ctx context.Context, l provenance.Login) (json.RawMessage, error) {
+		return n.AskLeader(ctx, peerproto.MethodLogin, l, func(ctx context.Context, l provenance.Login) (json.RawMessage, error) {
 			return answer(ctx, n.AsCaller(), l)
 		})
 	}

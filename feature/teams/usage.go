@@ -39,7 +39,7 @@ type clusterUsage struct {
 
 // Usage reports who uses the shared resources of the cluster and of all members.
 func (c clusterUsage) Usage(ctx context.Context) (command.Usage, error) {
-	return node.AskLeader(ctx, c.node, peerproto.MethodAllUsage, struct{}{}, c.gather)
+	return c.node.AskLeader(ctx, peerproto.MethodAllUsage, struct{}{}, c.gather)
 }
 
 // LocalUsage reports who uses this node and, on the leader, the resources of the whole cluster.

@@ -76,14 +76,14 @@ func CallJSON[T any](whom string, req any, call func([]byte) ([]byte, error)) (a
 // AskLeader runs a request on the leader. If this node leads, it calls the function do directly.
 // Otherwise it sends the request to the leader under the given method number. Node.answer must
 // route that method to the same function, using AnswerWith.
-func AskLeader[Q, A any](ctx context.Context, rt *Router, method uint8, question Q, do func(context.Context, Q) (A, error)) (A, error) {
+func (rt *Router) AskLeader[Q, A any](ctx context.Context, method uint8, question Q, do func(context.Context, Q) (A, error)) (A, error) {
 	return CallJSON[A]("the leader", question, func(req []byte) ([]byte, error) {
 		return rt.AtLeader(ctx, method, req, func(ctx context.Context, req []byte) ([]byte, error) { return AnswerWith(ctx, req, do) })
 	})
 }
 
 // QueryLeader is like AskLeader, for a method whose request is empty.
-func QueryLeader[A any](ctx context.Context, rt *Router, method uint8, do func() (A, error)) (answer A, err error) {
+func (rt *Router) QueryLeader[A any](ctx context.Context, method uint8, do func() (A, error)) (answer A, err error) {
 	b, err := rt.AtLeader(ctx, method, nil, func(context.Context, []byte) ([]byte, error) { return EncodeResult(do()) })
 	if err == nil {
 		err = json.Unmarshal(b, &answer)

@@ -40,7 +40,7 @@ type HealthSource interface {
 // Health returns the leader's view of the members' health. It returns command.ErrNoLeader if no
 // leader was found.
 func (hm *HealthMonitor) Health(ctx context.Context) (nodestatus.Health, error) {
-	return core.QueryLeader(ctx, hm.router, peerproto.MethodHealth, hm.LeaderHealth)
+	return hm.router.QueryLeader(ctx, peerproto.MethodHealth, hm.LeaderHealth)
 }
 
 // LocalHealth is like [HealthMonitor.Health], but uses only this node's Raft configuration and omits the

@@ -58,7 +58,7 @@ func (rb *Detector) ReportWitness(ctx context.Context, w command.Witness) error 
 	if len(rb.state.Members()) == 0 {
 		return nil
 	}
-	_, err := core.AskLeader(ctx, rb.router, peerproto.MethodWitness, w, rb.answerWitness)
+	_, err := rb.router.AskLeader(ctx, peerproto.MethodWitness, w, rb.answerWitness)
 	return err
 }
 

@@ -72,7 +72,7 @@ func (lo *Lockouts) RevokeJoinToken(ctx context.Context, id string) error {
 
 // AskAdmission sends a change of lockouts or join tokens to the leader.
 func (lo *Lockouts) AskAdmission(ctx context.Context, c AdmissionChange) (command.LockoutResult, error) {
-	return core.AskLeader(ctx, lo.router, peerproto.MethodAdmission, c, lo.changeAdmission)
+	return lo.router.AskLeader(ctx, peerproto.MethodAdmission, c, lo.changeAdmission)
 }
 
 // AnswerAdmission serves MethodAdmission, which only voters and spares may send.

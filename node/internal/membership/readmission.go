@@ -47,7 +47,7 @@ func (lo *Lockouts) ForgetExpired(ctx context.Context, name string) error {
 }
 
 func (lo *Lockouts) askReadmission(ctx context.Context, c readmissionChange) (command.Readmission, error) {
-	return core.AskLeader(ctx, lo.router, peerproto.MethodReadmission, c, lo.changeReadmission)
+	return lo.router.AskLeader(ctx, peerproto.MethodReadmission, c, lo.changeReadmission)
 }
 
 // AnswerReadmission serves MethodReadmission, which only voters and spares may send.

@@ -73,7 +73,7 @@ func (tk *TaskLeases) Claim(ctx context.Context, task string, report []byte) (he
 		return false, nil
 	}
 	claim := TaskClaim{task, tk.holds(task), report}
-	held, err = core.AskLeader(ctx, tk.router, peerproto.MethodClaimTask, claim, func(_ context.Context, c TaskClaim) (bool, error) {
+	held, err = tk.router.AskLeader(ctx, peerproto.MethodClaimTask, claim, func(_ context.Context, c TaskClaim) (bool, error) {
 		return tk.GrantLease(tk.ID, c)
 	})
 	if err == nil {
@@ -105,7 +105,7 @@ func (tk *TaskLeases) noteHeld(task string, held bool, now time.Duration) {
 
 // TaskLeases implements node.Node.TaskLeases.
 func (tk *TaskLeases) TaskLeases(ctx context.Context) ([]command.TaskLease, error) {
-	return core.AskLeader(ctx, tk.router, peerproto.MethodTasks, struct{}{}, tk.ListTasks)
+	return tk.router.AskLeader(ctx, peerproto.MethodTasks, struct{}{}, tk.ListTasks)
 }
 
 // withLeases removes long-expired leases and calls fn while holding mu. It returns

@@ -26,7 +26,7 @@ type JournalAcks struct {
 // revision that any writer has waited for the journals to store. The call is a long poll: it
 // returns as soon as a writer waits for a revision that this journal lacks, or else after a second.
 func (ja *JournalAcks) AckJournal(ctx context.Context, name string, ack command.JournalAck) (wanted uint64, err error) {
-	return core.AskLeader(ctx, ja.router, peerproto.MethodAckJournal, storage.NamedAck{Name: name, Ack: ack}, ja.AnswerAck)
+	return ja.router.AskLeader(ctx, peerproto.MethodAckJournal, storage.NamedAck{Name: name, Ack: ack}, ja.AnswerAck)
 }
 
 // AnswerAck serves MethodAckJournal.

@@ -21,7 +21,7 @@ import (
 // Replicas returns the leader's view of each learner. It returns command.ErrNoLeader if no leader
 // was found, and command.ErrPaused if this node is paused.
 func (re *Reporter) Replicas(ctx context.Context) ([]command.Replica, error) {
-	return core.QueryLeader(ctx, re.router, peerproto.MethodReplicas, re.LeaderReplicas)
+	return re.router.QueryLeader(ctx, peerproto.MethodReplicas, re.LeaderReplicas)
 }
 
 // LeaderReplicas returns the status of all non-voters. It returns command.ErrNotLeader on any node but

@@ -173,7 +173,7 @@ func (jr *JournalTracker) AwaitJournals(ctx context.Context, names []string, nee
 	ctx, cancel := context.WithDeadline(ctx, end.Add(journalPoll/2)) // leave time for the last response to arrive
 	defer cancel()
 	for len(have) < need && time.Now().Before(end) && ctx.Err() == nil {
-		got, err := core.AskLeader(ctx, jr.router, peerproto.MethodAwaitJournals, journalWait{names, need, revision, time.Until(end)}, jr.AwaitAcks)
+		got, err := jr.router.AskLeader(ctx, peerproto.MethodAwaitJournals, journalWait{names, need, revision, time.Until(end)}, jr.AwaitAcks)
 		if err != nil && core.AwaitRetry(ctx) != nil {
 			break
 		}
@@ -235,7 +235,7 @@ func (jr *JournalTracker) awaitRunning(ctx context.Context, all []command.Journa
 
 // Journals returns the leader's view of each journal.
 func (jr *JournalTracker) Journals(ctx context.Context) ([]command.Journal, error) {
-	return core.AskLeader(ctx, jr.router, peerproto.MethodJournals, struct{}{}, jr.ListJournals)
+	return jr.router.AskLeader(ctx, peerproto.MethodJournals, struct{}{}, jr.ListJournals)
 }
 
 // ListJournals serves MethodJournals on the leader.

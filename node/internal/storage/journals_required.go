@@ -10,7 +10,6 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
-	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // A write under a prefix that requires journals waits for them on the member that has proposed it,
@@ -41,7 +40,7 @@ func (jr *JournalTracker) AwaitRequired(ctx context.Context, c command.Command, 
 	began, behind := time.Now(), jr.state.Revision() < revision
 	all, err := jr.requirements()
 	if err != nil || behind {
-		all, err = core.AskLeader(ctx, jr.router, peerproto.MethodRequired, revision, jr.RequirementsAt)
+		all, err = jr.router.AskLeader(ctx, peerproto.MethodRequired, revision, jr.RequirementsAt)
 	}
 	if err != nil {
 		return command.ErrNotJournaled.With("revision %d is committed, but the journals that it requires are unknown: %v", revision, err)
