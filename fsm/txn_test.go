@@ -189,8 +189,8 @@ func TestTxn_ReadOnlyResultIsTheSameOnAViewAndInTheLog(t *testing.T) {
 			break
 		}
 		// Repeat without the operations that failed.
-		for i := len(in.Txn.Errors) - 1; i >= 0; i-- {
-			op := in.Txn.Errors[i].Op
+		for _, v := range slices.Backward(in.Txn.Errors) {
+			op := v.Op
 			c.Ops = append(c.Ops[:op], c.Ops[op+1:]...)
 		}
 	}

@@ -315,9 +315,7 @@ func TestPutBulk_WritesRepeatedKeyInOrder(t *testing.T) {
 		}
 		total += len(w.kvs)
 		mu.Unlock()
-		wg.Add(1)
-		go func() {
-			defer wg.Done()
+		wg.Go(func() {
 			mu.Lock()
 			for _, kv := range w.kvs {
 				under[kv.Key]--
@@ -327,7 +325,7 @@ func TestPutBulk_WritesRepeatedKeyInOrder(t *testing.T) {
 			}
 			mu.Unlock()
 			w.done <- nil
-		}()
+		})
 	}
 	go func() {
 		for w := range h.began {

@@ -279,8 +279,8 @@ func (access *Access) clientAddress(r *nethttp.Request) (a netip.Addr, local boo
 	// Each proxy appends the address of its own client. The last address that is not a trusted
 	// proxy is the real client.
 	named := strings.Split(strings.Join(r.Header["X-Forwarded-For"], ","), ",")
-	for i := len(named) - 1; i >= 0; i-- {
-		next := strings.TrimSpace(named[i])
+	for _, hop := range slices.Backward(named) {
+		next := strings.TrimSpace(hop)
 		if next == "" {
 			break
 		}

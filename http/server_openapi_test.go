@@ -144,7 +144,7 @@ func TestOpenAPI_HasNoBrokenOrUnusedReferences(t *testing.T) {
 				if ref, ok := e.(string); ok && name == "$ref" {
 					used[ref] = true
 					at := doc
-					for _, part := range strings.Split(strings.TrimPrefix(ref, "#/"), "/") {
+					for part := range strings.SplitSeq(strings.TrimPrefix(ref, "#/"), "/") {
 						m, _ := at.(map[string]any)
 						at = m[part]
 					}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math/rand/v2"
 	"runtime"
 	"slices"
@@ -84,9 +85,7 @@ type durableFacts struct {
 
 func (w durableFacts) clone() durableFacts {
 	terms := map[uint64]uint64{}
-	for i, t := range w.terms {
-		terms[i] = t
-	}
+	maps.Copy(terms, w.terms)
 	w.terms = terms
 	return w
 }

@@ -397,8 +397,8 @@ func (m *model) checkPast(t *testing.T, v *View, rev uint64, r *rand.Rand) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	for i := len(m.log) - 1; i >= 0; i-- {
-		if c := m.log[i]; c.key == key && (c.rev >= m.oldest || !c.deleted) {
+	for _, c := range slices.Backward(m.log) {
+		if c.key == key && (c.rev >= m.oldest || !c.deleted) {
 			c.entry = 0
 			want = append(want, c)
 			if c.rev <= m.oldest {

@@ -54,7 +54,7 @@ func TestMeasureSwitchover(t *testing.T) {
 	p.Stop()
 	r.columns("at", "request", "median", "p90", "worst")
 	for _, where := range []string{"the old leader", "the new leader", "the third voter", "a learner", "anywhere, without a transfer"} {
-		for e := harness.Writes; e < harness.WaitsForWrites; e++ {
+		for e := range harness.WaitsForWrites {
 			all := slices.Sorted(slices.Values(held[place{where, e}]))
 			r.row(where, e, median(all), all[len(all)*9/10], all[len(all)-1])
 		}

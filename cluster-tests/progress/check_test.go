@@ -13,7 +13,7 @@ const s = time.Second
 
 // pairs parses directions such as "a>b b>a".
 func pairs(list string) (all []fault.Pair) {
-	for _, p := range strings.Fields(list) {
+	for p := range strings.FieldsSeq(list) {
 		from, to, _ := strings.Cut(p, ">")
 		all = append(all, fault.Pair{From: from, To: to})
 	}

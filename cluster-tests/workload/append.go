@@ -296,7 +296,7 @@ func treeList(list string, entries []Entry) (Step, error) {
 // valueList converts the entry of a value list into a read step.
 func valueList(entry Entry) (Step, error) {
 	s := Step{List: entry.Key, Known: true, At: entry.ModifyIndex}
-	for _, word := range strings.Fields(string(entry.Value)) {
+	for word := range strings.FieldsSeq(string(entry.Value)) {
 		number, err := strconv.Atoi(word)
 		if err != nil {
 			return s, fmt.Errorf("value %q of %s is no list", entry.Value, entry.Key)

@@ -125,7 +125,7 @@ func TestJournalRecover_KeepsLaterWritesThatChangedNothing(t *testing.T) {
 		"kv delete earlier", "operator advance-revision --yes",
 		"kv put put x", "kv delete deleted", "kv delete tree/ --recurse --yes", "txn txn")
 	var lost strings.Builder
-	for _, key := range strings.Fields("put deleted earlier tree/new txn/put txn/deleted idle deleted-not") {
+	for key := range strings.FieldsSeq("put deleted earlier tree/new txn/put txn/deleted idle deleted-not") {
 		fmt.Fprintf(&lost, `{"revision":101,"op":"put","key":%q,"value":"eQ=="}`, key)
 	}
 	clitest.EditFile(t, "aside", lost.String())

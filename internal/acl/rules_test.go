@@ -160,7 +160,7 @@ func FuzzAuthorizer(f *testing.F) {
 	f.Add("", "x")
 	f.Fuzz(func(t *testing.T, text, name string) {
 		var rules []Rule
-		for _, word := range strings.Fields(text) {
+		for word := range strings.FieldsSeq(text) {
 			i := strings.LastIndexAny(word, ":=")
 			if i < 0 || i+1 == len(word) {
 				return

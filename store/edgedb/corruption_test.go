@@ -105,7 +105,7 @@ func (f *intactFile) wantRightOrDamaged(t *testing.T, r *Replica, what string) {
 	defer v.Close()
 	got, err := list(v)
 	check("Scan", got == f.contents, err)
-	for _, pair := range strings.Fields(f.contents) {
+	for pair := range strings.FieldsSeq(f.contents) {
 		key, value, _ := strings.Cut(pair, "=")
 		rec, err := v.Get(key)
 		check("Get "+key, string(rec.Value) == value, err)

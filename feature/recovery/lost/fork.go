@@ -184,8 +184,8 @@ func promotionForks(ctx context.Context, c *client.Client, coverage command.Cove
 		return nil, err
 	}
 	next := command.Interval{Follows: own.Follows, First: own.Moment} // the oldest ancestor found so far
-	for i := len(coverage) - 1; i >= 0; i-- {
-		switch span := coverage[i]; {
+	for i, span := range slices.Backward(coverage) {
+		switch {
 		case span.First.Lineage == next.First.Lineage:
 			next = span
 		case beginsEpoch(&next) && next.First.Epoch > 1 && (span.First.Epoch < next.First.Epoch || beginsEpoch(&span)):

@@ -8,7 +8,7 @@ import (
 
 func TestAppendString_MatchesEncodingJSON(t *testing.T) {
 	var all strings.Builder
-	for r := rune(0); r < 0x3000; r++ {
+	for r := range rune(0x3000) {
 		all.WriteRune(r)
 	}
 	for _, s := range []string{"", "a", all.String(), "\xff", "a\xc3", "\xe2\x80", "\u2028x\u2029", "é\xffé", "😀"} {

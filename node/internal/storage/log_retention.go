@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"slices"
 	"sort"
 	"sync"
 	"sync/atomic"
@@ -111,9 +112,9 @@ func (r *retention) perSecond(now time.Duration, last uint64) float64 {
 	const recent = 10 * time.Second
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for i := len(r.marks) - 1; i >= 0; i-- {
-		if dt := now - r.marks[i].at; dt >= recent || (i == 0 && dt > 0) {
-			return float64(last-min(r.marks[i].last, last)) / dt.Seconds()
+	for i, mark := range slices.Backward(r.marks) {
+		if dt := now - mark.at; dt >= recent || (i == 0 && dt > 0) {
+			return float64(last-min(mark.last, last)) / dt.Seconds()
 		}
 	}
 	return 0

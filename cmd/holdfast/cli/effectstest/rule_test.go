@@ -243,7 +243,7 @@ func TestCommands_AreRefusedOnlyForHarmThatTheyDoNotState(t *testing.T) {
 func (c ruleCase) prepare(t *testing.T) (expand func(string) string) {
 	clitest.StartBootstrapped(t)
 	t.Chdir(clitest.DirWith(t, c.files))
-	for _, key := range strings.Fields(c.keys) {
+	for key := range strings.FieldsSeq(c.keys) {
 		clitest.Succeed(t, "kv", "put", key, key)
 	}
 	var token string

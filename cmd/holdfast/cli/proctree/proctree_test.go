@@ -64,7 +64,7 @@ func TestAwait_StopsOrphansAndStubbornProcesses(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, pid := range strings.Fields(string(b)) {
+	for pid := range strings.FieldsSeq(string(b)) {
 		if n, err := strconv.Atoi(pid); err != nil || syscall.Kill(n, 0) == nil {
 			t.Errorf("process %s is still there, %v", pid, err)
 		}
