@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // encodingSpy is an http.RoundTripper that counts compact responses. If jsonOnly is set, it hides
@@ -33,6 +34,7 @@ func (s *encodingSpy) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 func TestReads_ReturnTheSameInBothEncodings(t *testing.T) {
+	long.Skip(t)
 	ctx, prefix := t.Context(), fmt.Sprintf("encodings/%p/", t)
 	open := func(s *encodingSpy) *client.Client {
 		c, err := client.New(client.Config{Addresses: exampleClient().Addresses(), HTTP: &http.Client{Transport: s}, Reason: "a test"})

@@ -3,6 +3,7 @@ package client_test
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"log"
 	"net"
@@ -19,7 +20,16 @@ import (
 
 var exampleAddress string
 
-func TestMain(m *testing.M) { os.Exit(withNode(m.Run)) }
+func TestMain(m *testing.M) {
+	flag.Parse()
+	if testing.Short() { // building the node takes longer than all other tests
+		if err := flag.Set("test.skip", "^Example"); err != nil {
+			log.Fatal(err)
+		}
+		os.Exit(m.Run())
+	}
+	os.Exit(withNode(m.Run))
+}
 
 // withNode starts a node at exampleAddress, runs fn, and stops the node.
 func withNode(fn func() int) int {
@@ -34,7 +44,7 @@ func withNode(fn func() int) int {
 	}
 	exampleAddress = freeAddress()
 	node := exec.Command(bin, "agent", "--node", "n1", "--site", "home", "--home", "--role", "voter", "--bootstrap-expect", "1",
-		"--data-dir", filepath.Join(dir, "data"), "--http", exampleAddress, "--raft", freeAddress())
+		"--data-dir", filepath.Join(dir, "data"), "--http", exampleAddress, "--raft", freeAddress(), "--strict=false")
 	if err := node.Start(); err != nil {
 		log.Fatal(err)
 	}

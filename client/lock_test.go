@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // fence acquires and releases a lock, and returns its fencing token.
@@ -28,6 +29,7 @@ func fence(t *testing.T, c *client.Client, key string) uint64 {
 }
 
 func TestLock_FenceAlwaysIncreases(t *testing.T) {
+	long.Skip(t)
 	c := exampleClient()
 	defer c.Close()
 	ctx := t.Context()
@@ -65,6 +67,7 @@ func TestLock_FenceAlwaysIncreases(t *testing.T) {
 // A lock without LockOptions.Value preserves the key's value and flags, even if they change
 // concurrently.
 func TestLock_PreservesValueAndFlags(t *testing.T) {
+	long.Skip(t)
 	c := exampleClient()
 	defer c.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)

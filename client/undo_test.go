@@ -5,9 +5,11 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestUndo_ReportsOnlyTheRemainingWorkOfAnEarlierPlan(t *testing.T) {
+	long.Skip(t)
 	c := exampleClient()
 	defer c.Close()
 	put := func(value string) uint64 {
