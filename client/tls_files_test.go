@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/tlsfiles"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
@@ -173,6 +174,7 @@ func TestTLS_FollowsTheClientCertificate(t *testing.T) {
 
 // This transport serves proxies and copies between stores.
 func TestTLS_TransportFollowsTheCAs(t *testing.T) {
+	long.Skip(t)
 	old, next := newSelfSigned(t), newSelfSigned(t)
 	file, server := writeText(t, filepath.Join(t.TempDir(), "ca.pem"), old.cert), serveTLS(t, next, nil)
 	c := &http.Client{Transport: tlsfiles.Transport(&http.Transport{TLSClientConfig: loadTLS(t, TLS{CAFile: file})})}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // changeLog is a server, for use in a synctest bubble, that streams one change per revision.
@@ -174,6 +175,7 @@ func TestWatch_SharesAStreamWithEqualWatches(t *testing.T) {
 }
 
 func TestWatch_SlowCallbackDelaysOnlyItsOwnWatch(t *testing.T) {
+	long.Skip(t)
 	synctest.Test(t, func(t *testing.T) {
 		l := newChangeLog(t)
 		fast, slow := l.follow("", false), l.follow("", true)

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // streaming responds to each request with the next of its streams, and records the request's URI
@@ -131,6 +132,7 @@ func TestWatch_FailsWhenHistoryIsCompacted(t *testing.T) {
 
 // After a cluster is rebuilt, a watch's position is invalid or refers to different changes.
 func TestWatch_FailsWhenClusterWasRebuilt(t *testing.T) {
+	long.Skip(t)
 	back := &streaming{t: t, streams: []string{putEvent("8.0", 8), "id:\nevent: compacted\ndata: {\"Oldest\":2,\"Index\":5}\n\n"}}
 	clusters := []string{"first", "", "first", "second"}
 	other := &streaming{t: t, streams: []string{putEvent("8.0", 8), ":\n\n", ":\n\n", putEvent("9.0", 9)}}

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // large returns entries that fill a prefix, and a transaction that writes one key and reads that
@@ -31,6 +32,7 @@ func large() (folder []*raft.Log, reads *command.Txn) {
 // A transaction must make the same changes whether or not a caller waits for its records, and
 // whether or not they fit in the budget.
 func TestTxn_CollectsRecordsOnlyIfAwaited(t *testing.T) {
+	long.Skip(t)
 	folder, reads := large()
 	small := txnOf(command.TxnOp{Verb: command.VerbGetTree, Key: "big/01/"}, command.TxnOp{Verb: command.VerbSet, Key: "small"})
 	index := uint64(len(folder))

@@ -19,6 +19,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // txnReply is the response to a transaction as clients decode it.
@@ -245,6 +246,7 @@ func TestTxn_MalformedBodyProposesNothing(t *testing.T) {
 }
 
 func TestTxn_PreservesOrRejectsEveryKeyByte(t *testing.T) {
+	long.Skip(t)
 	for c := range 256 {
 		raw := string([]byte{byte(c)})
 		escaped := fmt.Sprintf(`\u%04x`, c)

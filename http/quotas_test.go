@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/teams/share"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // TeamsNode connects a fake node to the teams feature.
@@ -25,6 +26,7 @@ func (f *fakeTeams) Quotas() ([]command.Quota, error) { return f.quotas, nil }
 func (f *fakeTeams) SetMeter(m *share.Meter)          { f.meter.Store(m) }
 
 func TestQuotaError_ShowsUsageOnlyToTokensThatMaySeeTheQuota(t *testing.T) {
+	long.Skip(t)
 	s := newGuarded(t)
 	const writesBelow = `key_prefix "a/x/" { policy = "write" }`
 	operator, _ := s.token(writesBelow + ` operator = "read"`)

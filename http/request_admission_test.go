@@ -60,6 +60,7 @@ func putOf(target, value string) func() *nethttp.Request {
 }
 
 func TestAdmission_BoundsBodiesOfStalledWrites(t *testing.T) {
+	long.Skip(t)
 	value := strings.Repeat("v", 60<<10)
 	large := strings.Repeat("v", command.DefaultMaxValue)
 	for name, tc := range map[string]struct {

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 )
 
@@ -37,6 +38,7 @@ func clientFor(t testing.TB) *nethttp.Client {
 }
 
 func TestHTTP2_PassesTheTestsOfHTTP1(t *testing.T) {
+	long.Skip(t)
 	for _, test := range []func(*testing.T){
 		TestOversizedBody_GetsResponseInsteadOfReset, TestShutdown_ReportsStoppingToCanceledReads,
 		TestPutBulk_AcknowledgesWithoutGaps, TestPutBulk_ReportsProgressDuringUpload, TestPutBulk_EndsWhenServerStops,
@@ -284,6 +286,7 @@ func TestBothProtocols_DropASlowReaderWithoutDelayingOthers(t *testing.T) {
 
 // The node stops reading the uploads for longer than their senders may pause.
 func TestBothProtocols_HoldUploadsBackWithoutDelayingOthers(t *testing.T) {
+	long.Skip(t)
 	inBothProtocols(t, func(t *testing.T, r *remote) {
 		proceed := make(chan struct{})
 		r.n.propose = func(_ context.Context, c command.Command) (command.Result, error) {

@@ -798,6 +798,7 @@ func until(t *testing.T, what string, holds func() bool) {
 // Clients with different prefixes disconnect and resume during writes. Each must get all of its
 // changes exactly once and in order.
 func TestFeed_ReconnectingClientsMissNothing(t *testing.T) {
+	long.Skip(t)
 	n := newFakeNode()
 	n.waits = true
 	s := newTestServer(t, n)

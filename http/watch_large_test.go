@@ -15,10 +15,12 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/http/internal/largeitem"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 func TestBlockingQueries_OfOneChangeGetWhatTheirOwnTokensMaySee(t *testing.T) {
+	long.Skip(t)
 	inBothProtocols(t, func(t *testing.T, r *remote) {
 		r.serve()
 		write := func(fill string) {
@@ -80,6 +82,7 @@ func (w stalledReader) Write(b []byte) (int, error) {
 }
 
 func TestWatchers_ShareALargeValue(t *testing.T) {
+	long.Skip(t)
 	const watchers = 200
 	heap := func() int64 {
 		var stats runtime.MemStats

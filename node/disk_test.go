@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/node"
 )
 
@@ -181,6 +182,7 @@ func TestStepDown_SkipsVoterWhoseDiskHangs(t *testing.T) {
 
 // If no voter has a better disk, changing the leader gains nothing.
 func TestDiskMonitor_KeepsLeaderIfNoDiskIsBetter(t *testing.T) {
+	long.Skip(t)
 	for _, state := range []command.DiskState{command.DiskSlow, command.DiskFull, command.DiskStalled} {
 		t.Run(string(state), func(t *testing.T) {
 			simulated(t, func(t *testing.T) {
@@ -205,6 +207,7 @@ func TestDiskMonitor_KeepsLeaderIfNoDiskIsBetter(t *testing.T) {
 
 // Leadership moves to the voter with the better disk, and stays there.
 func TestDiskMonitor_TransfersLeadershipToBetterDisk(t *testing.T) {
+	long.Skip(t)
 	for _, state := range []command.DiskState{command.DiskSlow, command.DiskFull} {
 		t.Run(string(state), func(t *testing.T) {
 			simulated(t, func(t *testing.T) {

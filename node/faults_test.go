@@ -244,6 +244,7 @@ func (m *member) promise(cluster string) {
 }
 
 func TestBootstrap_RecoversFromFailedAttempt(t *testing.T) {
+	long.Skip(t)
 	for name, inject := range map[string]func(voters []*member){
 		"a promise is lost on the way": func(voters []*member) {
 			left := &atomic.Int32{}

@@ -1029,6 +1029,7 @@ func (m *member) tookCopy() (c command.CatchUp) {
 }
 
 func TestStateTransfer_SendsDeltaWhenLogIsTrimmed(t *testing.T) {
+	long.Skip(t)
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *node.Config) { cfg.LogRetention = 1 })
 		m := c.add("e1", "east", command.RoleLearner)
@@ -1055,6 +1056,7 @@ func TestStateTransfer_SendsDeltaWhenLogIsTrimmed(t *testing.T) {
 }
 
 func TestStateTransfer_IsFullWhenHistoryIsCompacted(t *testing.T) {
+	long.Skip(t)
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *node.Config) {
 			cfg.LogRetention = 1
@@ -1263,6 +1265,7 @@ func (c *cluster) forgetTheLog(size int) {
 // more must also contact the voters to find out.
 func TestCheck_RejectsRevertedDisk(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	t.Parallel()
 	t.Run("of a voter", func(t *testing.T) {
 		c := newCluster(t, nil)
@@ -1451,6 +1454,7 @@ func (c *cluster) saveHome() (revert func()) {
 // either it is ahead of the voters, or they have advanced past it with different writes.
 func TestLearner_DoesNotServeDataThatVotersReverted(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	t.Parallel()
 	put := func(c *cluster, key string, n int) (last uint64) {
 		for i := range n {

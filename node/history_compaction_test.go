@@ -12,6 +12,7 @@ import (
 
 func TestCompaction_WaitsForAWorkingJournalUpToTheSizeLimit(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	for name, tc := range map[string]struct {
 		valueBytes int
 		problem    string

@@ -415,6 +415,7 @@ func TestAvailability_WritesAreRejectedEarlyWithoutAQuorum(t *testing.T) {
 }
 
 func TestAvailability_VoterThatIsBehindIsNotReady(t *testing.T) {
+	long.Skip(t)
 	simulated(t, func(t *testing.T) {
 		c, gates := gatedCluster(t, 0)
 		follower := c.followersOf(c.settled())[0]
@@ -428,6 +429,7 @@ func TestAvailability_VoterThatIsBehindIsNotReady(t *testing.T) {
 
 func TestRoundTrip_LearnerWorksOverALongLink(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	for _, roundTrip := range []time.Duration{600 * time.Millisecond, 1100 * time.Millisecond, peerproto.MaxRoundTrip} {
 		for _, when := range []string{"from the start", "all of a sudden"} {
 			t.Run(fmt.Sprint(roundTrip, " ", when), func(t *testing.T) {
@@ -465,6 +467,7 @@ func TestRoundTrip_LearnerWorksOverALongLink(t *testing.T) {
 }
 
 func TestRoundTrip_DistantLearnerGivesUpTaskLease(t *testing.T) {
+	long.Skip(t)
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		e := c.add("e1", "east", command.RoleLearner)

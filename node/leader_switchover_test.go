@@ -164,6 +164,7 @@ func TestTransferLeader_ReachesTargetAfterAnotherVoterWins(t *testing.T) {
 
 func TestTransferLeader_FailsAndKeepsLeaderIfTargetNeverTakesOver(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	simulated(t, func(t *testing.T) {
 		var refused atomic.Pointer[member]
 		c := divertedCluster(t, func(_ *cluster, to raft.ServerID) (raft.ServerID, error) {

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/nodestatus"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/node"
 )
 
@@ -253,6 +254,7 @@ func TestRemovePeer_StopsMemberAndPreventsRejoin(t *testing.T) {
 // A leader may fail after it has recorded a member's removal but before it has changed the Raft
 // configuration.
 func TestRemovePeer_CompletesInterruptedRemoval(t *testing.T) {
+	long.Skip(t)
 	for _, role := range []string{"follower", "leader"} {
 		t.Run(role, func(t *testing.T) {
 			simulated(t, func(t *testing.T) {
@@ -383,6 +385,7 @@ func (l lateVoter) Ask(ctx context.Context, to string, method uint8, req []byte)
 
 // A removal must not fail just because a remaining voter misses the first request.
 func TestRemovePeer_WaitsForLateVoters(t *testing.T) {
+	long.Skip(t)
 	for what, late := range map[string]func([]byte) ([]byte, error){
 		// This happens when the leader is removed. The next leader gets the request at the start of
 		// its term, before the third voter has learned of that term.

@@ -26,6 +26,7 @@ func (t inboundOnly) Call(ctx context.Context, to string, method uint8, req []by
 
 func TestLearner_FollowsALeaderThatItCannotCall(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		e1 := c.add("e1", "east", command.RoleLearner)

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
@@ -184,6 +185,7 @@ func TestPause_ServesLocalDataWithoutDisturbingCluster(t *testing.T) {
 // A paused learner gets no state transfer, either from the leader or at startup. After it is
 // resumed, it gets a delta.
 func TestPause_BlocksStateTransferUntilResume(t *testing.T) {
+	long.Skip(t)
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *node.Config) { cfg.LogRetention = 1 })
 		e := c.add("e1", "east", command.RoleLearner)

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"testing/iotest"
 
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/node"
 )
 
@@ -36,6 +37,7 @@ func (b brokenTransfers) FetchTransfer(ctx context.Context, to string, req []byt
 }
 
 func TestRepair_DoesNotUseFullTransferBecauseOfBrokenLink(t *testing.T) {
+	long.Skip(t)
 	for _, bytes := range []int64{0, 10} {
 		t.Run(fmt.Sprint(bytes, " bytes"), func(t *testing.T) {
 			simulated(t, func(t *testing.T) {

@@ -85,6 +85,7 @@ func (m *member) injectDivergence() (repair *gate) {
 func (m *member) clearFaults() { m.wrapFSM, m.wrapState, m.wrapTransport = nil, nil, nil }
 
 func TestDivergence_MemberRejectsReadsAndRepairsItself(t *testing.T) {
+	long.Skip(t)
 	t.Parallel()
 	c := newCluster(t, nil)
 	learner := c.add("e1", "east", command.RoleLearner)

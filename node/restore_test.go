@@ -343,6 +343,7 @@ func TestRestore_WaitsForBuildsWhileWritesContinue(t *testing.T) {
 // A voter that does not build the state in advance builds it when it applies the entry, with the
 // same result.
 func TestRestore_ProceedsIfVoterDoesNotBuildInAdvance(t *testing.T) {
+	long.Skip(t)
 	for what, build := range map[string]func(ctx context.Context, end <-chan struct{}) error{
 		"it cannot": func(context.Context, <-chan struct{}) error {
 			return errors.New("method 54 is not known to this build")

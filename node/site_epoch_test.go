@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/node"
 )
 
@@ -427,6 +428,7 @@ func (f failingIdentity) EnterEpoch(epoch uint64, seed bool) error {
 }
 
 func TestPromoteSite_SealedPromotionCompletesAfterCrashAtAnyStep(t *testing.T) {
+	long.Skip(t)
 	for _, step := range []string{"before the epoch begins", "after the epoch began", "before the epoch is entered", "after the epoch was entered"} {
 		t.Run(step, func(t *testing.T) {
 			simulated(t, func(t *testing.T) {

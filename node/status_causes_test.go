@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // writeFailsWith checks that a write at m fails for lack of a leader, with a message that matches
@@ -19,6 +20,7 @@ func (m *member) writeFailsWith(t *testing.T, pattern string) {
 }
 
 func TestPropose_SaysThatTheSiteIsCutOff(t *testing.T) {
+	long.Skip(t)
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		e1 := c.add("e1", "east", command.RoleLearner)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/node"
 )
 
@@ -170,6 +171,7 @@ func (s *storm) kill(leader *member) {
 }
 
 func TestPropose_AppliesOnceAcrossLeaderFailures(t *testing.T) {
+	long.Skip(t)
 	simulated(t, func(t *testing.T) {
 		s := newStorm(t, nil)
 		for _, m := range s.c.members {

@@ -13,6 +13,7 @@ import (
 
 func TestClaim_GrantsOneHolderAndPrefersLearners(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		c.add("e1", "east", command.RoleLearner)

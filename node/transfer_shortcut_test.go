@@ -70,6 +70,7 @@ func (m measuredPace) Link(id string) nodestatus.Link {
 
 func TestShortcuts_DeferOverwrittenValuesOnlyOnSlowLink(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	for name, tc := range map[string]struct {
 		pace     float64
 		history  uint64 // the retention in bytes, if it is not the default

@@ -288,6 +288,7 @@ func dataFiles(t testing.TB, dir string) (files []string) {
 
 func TestCheck_FlippedBitIsReportedOrHarmless(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	const samples = 80
 	for _, kind := range []string{raftlog.WAL, raftlog.Bolt} {
 		dir := stoppedNode(t, kind, 3)

@@ -56,6 +56,7 @@ func runWithFault(t *testing.T, l *scenario, facts []durableFacts, fault faultfs
 // the next start must find all acknowledged data.
 func TestIOFault_LosesNoDurableData(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	seed := seed.Value()
 	for _, c := range []struct {
 		name  string
@@ -115,6 +116,7 @@ func TestIOFault_FullDiskDoesNotBlockClose(t *testing.T) {
 // start.
 func TestIOFault_InterruptedFirstStartIsRetried(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	l := newScenario(crashEntry, start(raftlog.WAL), stop())
 	rec := record(t, l)
 	for op := range rec.ops[1] {

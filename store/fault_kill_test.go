@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/raftlog"
@@ -90,6 +91,7 @@ func runNodeForever(t *testing.T, dir string) {
 // After a kill at any point, the log must have every stored entry, the state must have every
 // flushed entry, and there must be no gap between the two.
 func TestKill_StateAndLogAgree(t *testing.T) {
+	long.Skip(t)
 	if dir := os.Getenv(killDirVar); dir != "" {
 		runNodeForever(t, dir)
 	}

@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/store/boltfile"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
@@ -141,6 +142,7 @@ func (d *deepState) compareReadOnly(t *testing.T, name string) (failed int) {
 }
 
 func TestOpenStateReadOnly_LosesNoKeyToATornBranch(t *testing.T) {
+	long.Skip(t)
 	d := newDeepState(t)
 	for _, sums := range [][]byte{d.sums, nil} {
 		for id, kind := range d.types {
@@ -168,6 +170,7 @@ func TestOpenStateReadOnly_RebuildsABranchWhoseHeaderIsIntact(t *testing.T) {
 
 // A branch that is rebuilt without one of its children would report that child's keys as missing.
 func TestOpenStateReadOnly_ServesNothingWrongBelowATornBranchWithASecondFault(t *testing.T) {
+	long.Skip(t)
 	d := newDeepState(t)
 	size := os.Getpagesize()
 	for _, branch := range storetest.Sample(d.branches) {

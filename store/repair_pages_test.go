@@ -209,6 +209,7 @@ func TestPageChecksums_DetectLostWrite(t *testing.T) {
 }
 
 func TestPageChecksums_DetectMisplacedPage(t *testing.T) {
+	long.Skip(t)
 	l := newPageFixture(t)
 	r := seed.Rand(t)
 	last := len(l.files) - 1
@@ -295,6 +296,7 @@ func (l *pageFixture) bad(id uint64) []byte {
 }
 
 func TestRepair_FetchesOnlyCorruptLeaf(t *testing.T) {
+	long.Skip(t)
 	l := newPageFixture(t)
 	peer, err := l.with(t, nil)
 	if err != nil {
@@ -333,6 +335,7 @@ func TestRepair_FetchesOnlyCorruptLeaf(t *testing.T) {
 // Below the compaction point it is unknown which records a history leaf held. A range repair must
 // therefore fail with command.ErrNotRepaired.
 func TestRepair_FailsForLeafBelowCompactionPoint(t *testing.T) {
+	long.Skip(t)
 	l := newPageFixture(t)
 	peer, err := l.with(t, nil)
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/store/internal/storetest"
 )
@@ -414,6 +415,7 @@ func (m *model) checkPast(t *testing.T, v *View, rev uint64, r *rand.Rand) {
 }
 
 func TestState_MatchesModelAtEveryRevision(t *testing.T) {
+	long.Skip(t)
 	for seed := range seed.Series(storetest.Rounds(uint64(6))) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 7))

@@ -27,6 +27,7 @@ func writeBacklog(t *testing.T, s *State, keys int) {
 
 func TestTransfer_SendsCurrentValuesBeforeOverwrittenBacklog(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	for _, event := range []string{"none", "interrupted", "sender compacts", "both compacted", "restart", "behind history"} {
 		t.Run(event, func(t *testing.T) {
 			from := stateWithRandomValues(t)

@@ -987,6 +987,7 @@ func TestSwapCopy_ForceAcceptsOlderState(t *testing.T) {
 // A transfer must restart if the sender has dropped a delete that it had not sent yet. It can
 // resume once all the history has been sent.
 func TestFullTransfer_ResumesOnlyIfNeededHistoryRemains(t *testing.T) {
+	long.Skip(t)
 	for _, c := range []struct {
 		name    string
 		cut     func(ends []int, stream []byte) int

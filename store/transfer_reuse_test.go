@@ -44,6 +44,7 @@ func outliveHistory(t *testing.T, s *State, n int) {
 
 func TestTransfer_ReusesRecordsAfterHistoryIsCompacted(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	const linkBytes = 600 << 10
 	for _, kind := range []string{"first", "current", "replacement"} {
 		for _, restart := range []bool{false, true} {

@@ -61,6 +61,7 @@ func slowLinkTo(t *testing.T, to string, perSecond int) string {
 // pipeline. The test runs in real time, because only the kernel reports the progress of a socket.
 func TestAppendEntries_DoesNotTimeOutWhileMakingProgress(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	const perSecond = 32 << 10
 	for _, site := range []string{"home", "east"} {
 		t.Run(site, func(t *testing.T) {

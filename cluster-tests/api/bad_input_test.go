@@ -24,6 +24,7 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // rejectedStart is a test case in which the agent must fail to start.
@@ -42,6 +43,7 @@ type rejectedStart struct {
 // For each kind of bad input, the agent must print one line with cause and remedy to stderr, exit
 // with status 1, and change nothing on disk.
 func TestAgent_RejectsBadInput(t *testing.T) {
+	long.LeaveToSoak(t)
 	t.Parallel()
 	// The agents under test try to join the first cluster. The second cluster serves the case in
 	// which --join names a cluster that the data directory does not belong to.

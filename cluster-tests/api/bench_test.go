@@ -8,10 +8,12 @@ import (
 
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/devtools/bench"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // `holdfast bench` sends every kind of request to a real cluster, and no request fails.
 func TestBenchCommand_RunsAgainstACluster(t *testing.T) {
+	long.LeaveToSoak(t)
 	t.Parallel()
 	c := harness.StartCluster(t, harness.ThreeSites)
 	var addresses []string

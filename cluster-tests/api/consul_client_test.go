@@ -16,6 +16,7 @@ import (
 	consul "github.com/hashicorp/consul/api"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // The tests in this file run Consul's Go client, which Consul's tools are built on, against a
@@ -470,6 +471,7 @@ func TestConsulLock_StaysExclusiveAcrossFailovers(t *testing.T) {
 }
 
 func TestConsulSemaphore_KeepsLimitAcrossFailovers(t *testing.T) {
+	long.LeaveToSoak(t)
 	t.Parallel()
 	c := harness.StartCluster(t, harness.ThreeSites)
 	const limit = 2

@@ -338,6 +338,7 @@ func TestFullDisk_NodeRecoversFromENOSPC(t *testing.T) {
 // A node whose disk fails switches to its standby directory and rejoins as a new member with the
 // same name. It becomes a voter again, and keeps using that directory after a restart.
 func TestFailedDisk_NodeSwitchesToStandbyDirectory(t *testing.T) {
+	long.LeaveToSoak(t)
 	t.Parallel()
 	disks, onDisks := harness.WithDisks(t, "n1", "n2", "n3")
 	c := harness.NewCluster(t, harness.Voters, onDisks)
@@ -396,6 +397,7 @@ func TestFailedDisk_NodeSwitchesToStandbyDirectory(t *testing.T) {
 // If the disk fails at any point during startup, the node either exits with one line that gives
 // cause and remedy, or keeps running in the failed state.
 func TestFailedDisk_StartupReportsTheError(t *testing.T) {
+	long.LeaveToSoak(t)
 	t.Parallel()
 	ended := 0
 	for op := 1; op <= 121; op += 8 {

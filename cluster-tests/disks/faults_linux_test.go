@@ -475,6 +475,7 @@ var diskSites = append(slices.Clone(harness.Voters), harness.Spec{Name: "e1", Si
 // TestDiskFaults runs every scenario under load.
 // With -disk-seeds N, each scenario runs N times with consecutive seeds.
 func TestDiskFaults(t *testing.T) {
+	long.LeaveToSoak(t)
 	t.Parallel()
 	faultfs.Mount(t) // skips the test if faultfs is unavailable
 	seed := seed.Value()

@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // Deleting keys must free space on a full disk. The test leaves the retention of the key history
@@ -68,6 +69,7 @@ func keepFull(t *testing.T, c *harness.Cluster, n *harness.Node, left uint64) {
 // Deleting a long key with a short value at first uses more space than the key did. Deletes must
 // not outrun the compaction that frees this space, or the compaction itself could not be committed.
 func TestFullDisk_ManySmallDeletesDoNotUseUpTheReserve(t *testing.T) {
+	long.LeaveToSoak(t)
 	const clients, keys, keysPerPrefix = 8, 20_000, 100
 	t.Parallel()
 	lone := harness.Voters[:1]
@@ -112,6 +114,7 @@ func TestFullDisk_ManySmallDeletesDoNotUseUpTheReserve(t *testing.T) {
 
 // Destroying a session rewrites every value that the session has locked.
 func TestFullDisk_SessionsDoNotUseUpTheReserve(t *testing.T) {
+	long.LeaveToSoak(t)
 	const sessions, keysEach = 40, 8
 	t.Parallel()
 	lone := harness.Voters[:1]
@@ -159,6 +162,7 @@ func TestFullDisk_SessionsDoNotUseUpTheReserve(t *testing.T) {
 
 // A voter that cannot even append the delete to its log gets the small remaining state by a state transfer.
 func TestFullDisk_VoterWithoutAnySpaceRecoversWhenKeysAreDeleted(t *testing.T) {
+	long.LeaveToSoak(t)
 	t.Parallel()
 	disk := smallDisk(t, "160m")
 	c := harness.StartCluster(t, harness.Voters, func(c *harness.Cluster) { c.Disks = map[string]string{"n3": disk} }, harness.WithFlags("--disk-reserve", "64MiB"))

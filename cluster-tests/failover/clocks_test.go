@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // disturbOtherClocks does the same to a learner's wall clock. It then sets the voters' clocks
@@ -33,6 +34,7 @@ func disturbOtherClocks(c *harness.Cluster, w *harness.Traffic) {
 // cause an election, no read may be staler than it reports, and data with a retention period must
 // be kept for exactly that period.
 func TestWallClocksDecideNothing(t *testing.T) {
+	long.LeaveToSoak(t)
 	t.Parallel()
 	c := harness.StartCluster(t, harness.ThreeSites, harness.WithClocks,
 		harness.WithFlags("--session-ttl-min", "1s", "--history-changes", "1"),

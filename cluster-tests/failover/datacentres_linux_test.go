@@ -6,9 +6,11 @@ import (
 
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestThreeDataCentres_LoseNoWriteWithAnyOfThem(t *testing.T) {
+	long.LeaveToSoak(t)
 	t.Parallel()
 	c := harness.StartInThreeDataCentres(t, 30*time.Millisecond)
 	w := c.Load(workload.NewSet())

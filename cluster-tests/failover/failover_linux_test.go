@@ -13,6 +13,7 @@ import (
 // The test breaks the link between the leader and one follower. That follower must not depose the
 // leader. Instead, the leader transfers leadership to the voter that can reach both.
 func TestFailover_OneFaultyLinkMovesLeadershipOnce(t *testing.T) {
+	long.LeaveToSoak(t)
 	l := harness.NewLab(t, harness.Voters)
 	c := harness.StartCluster(t, harness.Voters, harness.InLab(l))
 	for name, cut := range map[string]func(leader, follower *harness.Node){
@@ -91,6 +92,7 @@ func TestFailover_TriggeredByLinkLossButNotPacketLoss(t *testing.T) {
 // Learners behind lossy, high-latency links do not disturb the voters, and their clients' writes
 // resume when the leader dies.
 func TestFailover_UnaffectedByDistantLearners(t *testing.T) {
+	long.LeaveToSoak(t)
 	l := harness.NewLab(t, harness.ThreeSites)
 	l.Join("home", "east", 200*time.Millisecond, 10)
 	l.Join("home", "west", 200*time.Millisecond, 10)

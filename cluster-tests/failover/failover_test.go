@@ -76,6 +76,7 @@ func noElection(c *harness.Cluster, why string, short, soak time.Duration, do fu
 // The nodes and a heavy client load compete for this machine's CPUs, which must not cause an
 // election.
 func TestFailover_NotTriggeredByBusyMachine(t *testing.T) {
+	long.LeaveToSoak(t)
 	c := harness.StartCluster(t, harness.ThreeSites)
 	var over atomic.Bool
 	load := make(chan error)

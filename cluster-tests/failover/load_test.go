@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 var scenarios = []harness.Scenario{
@@ -152,6 +153,7 @@ func TestThreeSites_SurviveFaultsUnderLoad(t *testing.T) {
 
 // A node can switch log stores across a restart. The log is migrated, and no vote or entry is lost.
 func TestLogStore_CanBeSwitchedAcrossRestart(t *testing.T) {
+	long.LeaveToSoak(t)
 	t.Parallel()
 	c := harness.StartCluster(t, harness.ThreeSites, harness.WithLogStore("wal"))
 	w := c.Load()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestLeadershipTransfer_FailsNoRequest(t *testing.T) {
@@ -29,6 +30,7 @@ func TestLeadershipTransfer_FailsNoRequest(t *testing.T) {
 // During a rolling restart, clients of the other nodes notice nothing, and a stopping node still
 // responds to its requests in flight.
 func TestRollingRestart_FailsNoRequest(t *testing.T) {
+	long.LeaveToSoak(t)
 	c := harness.StartCluster(t, append(slices.Clone(harness.Voters), harness.ThreeSites[3]))
 	p := c.StartProbes(c.Nodes...)
 	api := harness.ClientOf(t, c.Nodes...)

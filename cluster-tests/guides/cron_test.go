@@ -10,6 +10,7 @@ import (
 
 func TestLocksGuide_RunsACronJobOncePerDay(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	t.Parallel()
 	page, err := os.ReadFile("../../docs/use/locks.md")
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 // The client of the prefix is never stopped: it writes to the old cluster for as long as that accepts its writes.
 func TestSplitByPrefix_LosesNoAcknowledgedWrite(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	t.Parallel()
 	requireTools(t, "curl")
 	steps := readTutorial(t, "../../docs/operate/outgrow-a-cluster.md")

@@ -14,6 +14,7 @@ import (
 // TestPythonGuide runs the programs of the guide to Python against a cluster with TLS, ACLs and an edge.
 func TestPythonGuide(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	python := pythonWithLibraries(t)
 	const nodes, httpsOffset = 6, 100 // of holdfast dev --tls --edges 1
 	first := freePortRange(t, httpsOffset+nodes)

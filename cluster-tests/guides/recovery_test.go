@@ -113,6 +113,7 @@ for at in $e1 $s20; do fails denied env -u HOLDFAST_TOKEN holdfast kv get --http
 
 func TestRecoveryGuide_PromotesALearner(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	g := readRecoveryGuide(t)
 	runInitScript(t, g.loseHome(t)+`
 start e1
@@ -130,6 +131,7 @@ has config/voters 3 e{1..3} s{1..20}
 
 func TestRecoveryGuide_RebuildsFromTheBackup(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	g := readRecoveryGuide(t)
 	runInitScript(t, g.loseHome(t)+`
 cp -Rp cluster/n1 "$top/hosts/"
@@ -141,6 +143,7 @@ eventually voters 3
 
 func TestPromotedLearner_FollowsItsNewSecretFileWithoutARestart(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	t.Parallel()
 	runInitScript(t, `
 holdfast init --out cluster --voter n1=10.0.0.1

@@ -12,6 +12,7 @@ import (
 // TestRolloutGuide runs the commands of the guide to rollouts, with a real nginx at each shop.
 func TestRolloutGuide(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	const nodes = 9 // of holdfast dev --edges 4
 	first := freePortRange(t, 2*nodes)
 	t.Parallel()

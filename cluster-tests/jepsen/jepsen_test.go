@@ -41,6 +41,7 @@ var (
 // from a seed. A failed round leaves its logs, data and history in one directory, and prints the
 // command that repeats it.
 func TestJepsen(t *testing.T) {
+	long.LeaveToSoak(t)
 	t.Parallel()
 	faults, err := fault.Named(*faultsFlag)
 	if err != nil {

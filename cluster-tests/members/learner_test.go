@@ -8,11 +8,13 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // A learner that restarts while it is cut off still has all its data and serves it, but reports its
 // staleness as unknown.
 func TestLearner_ServesItsDataAfterRestartWhileCutOff(t *testing.T) {
+	long.LeaveToSoak(t)
 	t.Parallel()
 	for i, how := range []string{"crash", "graceful stop"} {
 		harness.OnLogStores(t, i, how, func(t *testing.T, logStore harness.Option) {

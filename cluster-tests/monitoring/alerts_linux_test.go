@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/condition"
 	"github.com/holdfast-db/holdfast/internal/testutil/faultfs"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // alertScenario breaks a healthy cluster and lists the alerts that must then fire.
@@ -228,6 +229,7 @@ func startMonitored(t *testing.T, s alertScenario) (*monitoredCluster, *recordin
 }
 
 func TestProblems_ShowInEveryViewUntilTheirRemedy(t *testing.T) {
+	long.LeaveToSoak(t)
 	needPromtool(t)
 	for _, s := range alertScenarios {
 		t.Run(s.name, func(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/fault"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 const s = time.Second
@@ -54,6 +55,7 @@ func (o *observation) distant() {
 }
 
 func TestObservation_Check(t *testing.T) {
+	long.Skip(t)
 	for _, test := range []struct {
 		name      string
 		edit      func(*observation)

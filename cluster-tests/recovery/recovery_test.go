@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestRecovery_RestoresThroughARunningClusterWithTLSAndACLs(t *testing.T) {
@@ -129,6 +130,7 @@ func TestRestore_AsksTheClusterAboutATimeAfterTheJournalsEnd(t *testing.T) {
 }
 
 func TestBackup_ALossOfCoverageStaysUntilItIsAcknowledged(t *testing.T) {
+	long.LeaveToSoak(t)
 	t.Parallel()
 	c, location := harness.StartCluster(t, harness.ThreeSites[:1]), t.TempDir()
 	n := c.Nodes[0]

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestRebuild_StopsWhileTheOldClusterHasALeader(t *testing.T) {
@@ -35,6 +36,7 @@ func TestRebuild_StopsWhileTheOldClusterHasALeader(t *testing.T) {
 }
 
 func TestDiskLoss_VoterStopsWhenItsOldSiteCalls(t *testing.T) {
+	long.LeaveToSoak(t)
 	t.Parallel()
 	for _, role := range []string{"learner", "edge"} {
 		t.Run(role, func(t *testing.T) {

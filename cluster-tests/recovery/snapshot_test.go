@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 )
 
@@ -47,6 +48,7 @@ func importAndSnapshot(t *testing.T, c *harness.Cluster, n *harness.Node, keys i
 // Nodes are killed while a snapshot is being restored. The restore must still complete, and all
 // nodes must end up with exactly the snapshot's data.
 func TestSnapshotRestore_SurvivesKilledNodes(t *testing.T) {
+	long.LeaveToSoak(t)
 	t.Parallel()
 	c := harness.StartCluster(t, harness.ThreeSites)
 	c.WaitLeader()

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/store/restore"
 )
 
@@ -49,6 +50,7 @@ func requireStaleReads(t *testing.T, n *harness.Node, key string) (stop func()) 
 }
 
 func TestSuccessor_LearnersFollowTwice(t *testing.T) {
+	long.LeaveToSoak(t)
 	t.Parallel()
 	specs := slices.Clone(harness.LoneVoter)
 	for _, name := range []string{"behind", "level", "beyond", "stolen"} {

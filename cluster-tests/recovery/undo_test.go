@@ -8,9 +8,11 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestUndo_RevertsABadDeployFromEachSource(t *testing.T) {
+	long.LeaveToSoak(t)
 	t.Parallel()
 	for _, source := range []string{"history", "backup", "journal"} {
 		t.Run(source, func(t *testing.T) {

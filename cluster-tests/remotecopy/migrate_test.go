@@ -88,6 +88,7 @@ func TestMigrateConsul(t *testing.T) {
 }
 
 func TestMigrateEtcd(t *testing.T) {
+	long.LeaveToSoak(t)
 	t.Parallel()
 	etcd := realPeer(t, "etcd")
 	c, store := harness.StartCluster(t, harness.Voters[:1]), "etcd://"+strings.Join(etcd.Addresses(), ",")

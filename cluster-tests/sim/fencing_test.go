@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // fencingToken acquires a lock at the first voter as soon as it can, and releases it. It ends a pause of locks
@@ -182,6 +183,7 @@ func (s *side) wantUsable(key, id string, want bool) {
 }
 
 func TestLockPause_CoversTheHoldersThatAWitnessKnows(t *testing.T) {
+	long.LeaveToSoak(t)
 	t.Parallel()
 	learner, edge := plan{voters: 1, sites: map[string]int{"east": 1}}, plan{voters: 1, edges: edgePlan{open: 1}}
 	for witness, p := range map[string]plan{

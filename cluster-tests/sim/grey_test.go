@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/fault"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 )
 
@@ -87,6 +88,7 @@ func TestReadiness_DoesNotReturnAfterOneResponseOverASlowLink(t *testing.T) {
 // not wait for the leader's connection before it opens its own, and the leader must not mistake the
 // latency for a lack of bandwidth, which would start one state transfer after another.
 func TestProgress_DistantLearnerRestartsWithTLS(t *testing.T) {
+	long.LeaveToSoak(t)
 	faults, err := fault.Named("grey-far-3s-restart")
 	if err != nil {
 		t.Fatal(err)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
@@ -83,6 +84,7 @@ func (c idleCluster) within(limit time.Duration, what string, cond func() bool) 
 }
 
 func TestIdleLearner_StaysWithinWANBudget(t *testing.T) {
+	long.LeaveToSoak(t)
 	const (
 		limit  = 85 // MB a day
 		window = time.Minute

@@ -11,9 +11,11 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestWitness_ProtectsLocksAndTokensInEveryRecovery(t *testing.T) {
+	long.LeaveToSoak(t)
 	t.Parallel()
 	distances := map[string]uint64{"near": 0, "jump": 1e10, "rebuild": 8e12, "extreme": 1e15}
 	for _, witness := range []string{"learner", "voter", "edge", "backup"} {

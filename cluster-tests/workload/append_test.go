@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // Two lists for the test histories.
@@ -192,6 +194,7 @@ func TestAppendCheck_FindsEachAnomaly(t *testing.T) {
 // The checker handles 20,000 transactions, both in a correct history and in one with an
 // anomaly in the middle.
 func TestAppendCheck_HandlesLongHistories(t *testing.T) {
+	long.Skip(t)
 	for _, c := range []struct {
 		name  string
 		kinds []string

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // event returns the change as a stream event. k is its position among the changes of its index.
@@ -140,6 +142,7 @@ func longFeedsHistory() testHistory {
 }
 
 func TestFeedsCheck_HandlesLongHistories(t *testing.T) {
+	long.Skip(t)
 	wantAnomalies(t, NewFeeds(), longFeedsHistory())
 }
 

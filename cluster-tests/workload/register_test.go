@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // The following helpers build histories. Times are in milliseconds. Every operation has its own
@@ -237,6 +238,7 @@ func TestRegisterCheck_FindsEachAnomaly(t *testing.T) {
 }
 
 func TestRegisterCheck_HandlesLongHistories(t *testing.T) {
+	long.Skip(t)
 	// Imitate a real run: eight overlapping clients, a new key every eighty operations, and one
 	// write with an unknown outcome per key.
 	const us = time.Microsecond

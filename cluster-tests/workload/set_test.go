@@ -3,6 +3,8 @@ package workload
 import (
 	"testing"
 	"time"
+
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestSetCheck_FindsEachAnomaly(t *testing.T) {
@@ -34,6 +36,7 @@ func TestSetCheck_FindsEachAnomaly(t *testing.T) {
 }
 
 func TestSetCheck_HandlesLongHistories(t *testing.T) {
+	long.Skip(t)
 	var m testHistory
 	var numbers []int
 	for i := range 15_000 {

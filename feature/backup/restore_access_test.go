@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestRestore_GuardsAccessThatWasRevoked(t *testing.T) {
@@ -54,6 +55,7 @@ func TestRestore_GuardsAccessThatWasRevoked(t *testing.T) {
 }
 
 func TestJournalRecover_NamesLostRestrictions(t *testing.T) {
+	long.Skip(t)
 	l, backup, saved := clitest.NewNode(t), t.TempDir(), t.TempDir()
 	clitest.StartNodeWithKeys(t, l, "a/k")
 	flush := func(value string) {

@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/display"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestUndo_KeepsTheOnlyCopyOfMovedKeys(t *testing.T) {
@@ -24,6 +25,7 @@ func TestUndo_KeepsTheOnlyCopyOfMovedKeys(t *testing.T) {
 }
 
 func TestUndo_FindsAMoveAmongManyOtherChanges(t *testing.T) {
+	long.Skip(t)
 	clitest.StartInDirWithKeys(t, "old/k app/a")
 	var moved display.WriteReport
 	_ = json.Unmarshal([]byte(clitest.SucceedLines(t, "kv mv old/k app/z --json")), &moved)

@@ -8,9 +8,11 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestUndo_RejectsATimeOfATimelineThatARevertAbandoned(t *testing.T) {
+	long.Skip(t)
 	l := clitest.NewNode(t)
 	clitest.StartNodeWithKeys(t, l, "a")
 	clitest.Succeed(t, "backup", "set", "--to", filepath.Join(filepath.Dir(l.Config.DataDir), "backup"))

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // startWithShop starts a node with the given keys, and an edge at shop-1 that holds config/. The CLI is strict.
@@ -24,6 +25,7 @@ func startWithShop(t *testing.T, keys string) {
 }
 
 func TestEffects_DescribeTheNetResultAtSites(t *testing.T) {
+	long.Skip(t)
 	startWithShop(t, "config/a config/b saved/a saved/b hq/a hq/pay")
 
 	// A strict script may publish the same files again, but not new ones.
@@ -80,6 +82,7 @@ func TestCopy_ExposesOnlyTheValuesThatItChanges(t *testing.T) {
 }
 
 func TestEffects_RenamingIsAMassDeleteOnlyIfNoNameRemains(t *testing.T) {
+	long.Skip(t)
 	clitest.StartInDirWithKeys(t, "k")
 	for _, line := range []string{"kv sync --prune --yes dir app/", "kv load --prune --yes doc.yaml app/", "copy send src/ --to here/app/ --mode repair --yes"} {
 		for pairs, status := range map[string]int{

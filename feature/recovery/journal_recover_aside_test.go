@@ -14,6 +14,7 @@ import (
 )
 
 func TestJournalRecover_KeepsNewerValuesThanThoseOfASetAsideFile(t *testing.T) {
+	long.Skip(t)
 	for name, recordsFork := range map[string]bool{"current file": true, "file of an earlier release": false} {
 		t.Run(name, func(t *testing.T) {
 			l := clitest.NewNode(t)
@@ -135,6 +136,7 @@ func TestJournalRecover_KeepsLaterWritesThatChangedNothing(t *testing.T) {
 
 func TestJournalRecover_IgnoresManyDeletesUnderAnotherPrefix(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t))
 	t.Chdir(t.TempDir())
 	clitest.SucceedLines(t, "operator advance-revision --yes")

@@ -17,6 +17,7 @@ import (
 
 func TestJournalRecover_RecoversOrReportsEveryStateOfAKey(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	type cell struct{ fork, lost, now clitest.KeyState }
 	cells := map[string]cell{}
 	for _, fork := range clitest.KeyStates("a") {

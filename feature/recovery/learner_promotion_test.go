@@ -18,6 +18,7 @@ import (
 
 func TestPromotion_LearnerThatIsAheadKeepsServingAndRejoins(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	for _, name := range []string{"fast copy", "slow copy", "slow copy beside the old home"} {
 		t.Run(name, func(t *testing.T) {
 			agenttest.Simulate(t, func(w *agenttest.World) {

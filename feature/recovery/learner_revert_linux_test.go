@@ -23,6 +23,7 @@ import (
 
 func TestLearner_ServesAndKeepsLostWritesUntilItCanSaveThem(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	for history, writes := range map[string]int{"ahead": 0, "overtaken": 40, "compacted": 40} {
 		for _, disk := range []string{"healthy", "read-only", "full"} {
 			t.Run(history+"/"+disk, func(t *testing.T) {

@@ -66,6 +66,7 @@ func lockForever(h *agenttest.Host, key, value string) {
 
 func TestEdge_HandlesLostWritesDespiteAFault(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	for _, recovery := range []string{"rollback", "promotion"} {
 		for name, c := range map[string]struct {
 			corrupt, torn  string // a text in the record or the page

@@ -15,6 +15,7 @@ import (
 
 func TestDiskRevert_LeavesEdgesThePrefixesOfALostPolicy(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	for name, c := range map[string]struct {
 		lost               []string
 		method, path, body string

@@ -85,6 +85,7 @@ func readEveryWay(h *agenttest.Host, first, last uint64) map[string]string {
 
 func TestRecovery_LeavesEveryReadOfAnOldReplicaWorking(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	for _, name := range []string{
 		"promotion/lost prefix", "promotion/slow copy", "promotion/full disk", "promotion/copying learner",
 		"rollback/lost prefix", "rollback/slow copy", "rollback/full disk", "rollback/copying learner",

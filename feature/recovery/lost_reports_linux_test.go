@@ -29,6 +29,7 @@ func corruptWithSpares(h *agenttest.Host, text string) {
 
 func TestWitness_ReportsLostWritesOrThatItCannot(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	const incomplete = "unknown records"
 	for _, recovery := range []string{"rollback", "promotion"} {
 		for name, c := range map[string]struct {
@@ -128,6 +129,7 @@ func TestEdge_WithoutACommitReportsNoLossAfterARestartAtHome(t *testing.T) {
 
 func TestEdge_ReportsLostLocksOnce(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	for _, recovery := range []string{"rollback", "promotion"} {
 		for _, state := range []string{"paused", "lost prefix", "full disk"} {
 			t.Run(recovery+"/"+state, func(t *testing.T) {

@@ -32,6 +32,7 @@ func expectReadOnly(h *agenttest.Host, want bool) {
 
 func TestRecovery_EnforcesLostChangesAsFarAsTheWitnessIsTrusted(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	for _, witness := range []string{"edge", "learner", "learner with the secret", "former voter"} {
 		t.Run(witness, func(t *testing.T) {
 			agenttest.Simulate(t, func(w *agenttest.World) {

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/feature/recovery/lost"
 	"github.com/holdfast-db/holdfast/internal/condition"
 	"github.com/holdfast-db/holdfast/internal/testutil/agenttest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // awaitSetAside waits until exactly the given hosts warn of a set-aside file, and returns the plan of lost writes.
@@ -33,6 +34,7 @@ func awaitSetAside(h *agenttest.Host, want ...*agenttest.Host) *lost.Plan {
 }
 
 func TestGather_ResolvesTheFilesOfLearnersAndEdges(t *testing.T) {
+	long.Skip(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		n1 := w.StartHomeForRecovery("east")
 		learner, shop, late := w.StartLearner("east"), w.StartEdge("shop", n1), w.StartEdge("late", n1)

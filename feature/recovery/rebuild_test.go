@@ -20,6 +20,7 @@ func replaceCluster(w *agenttest.World, voter *agenttest.Host) {
 }
 
 func TestLearner_ServesAfterARestartAlthoughAnotherClusterRejectsIt(t *testing.T) {
+	long.Skip(t)
 	for name, change := range map[string]func(w *agenttest.World, n1, learner *agenttest.Host){
 		"unchanged": func(*agenttest.World, *agenttest.Host, *agenttest.Host) {},
 		"upgraded":  func(_ *agenttest.World, _, learner *agenttest.Host) { learner.Config.Version = "next" },
@@ -44,6 +45,7 @@ func TestLearner_ServesAfterARestartAlthoughAnotherClusterRejectsIt(t *testing.T
 }
 
 func TestLearner_ServesAfterARestartAlthoughItCannotRejoinAfterCleanup(t *testing.T) {
+	long.Skip(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		n1 := w.StartHome(1)
 		learner := w.StartLearner("east")
@@ -81,6 +83,7 @@ func expectServesRejected(w *agenttest.World, h *agenttest.Host, value string, c
 
 func TestForeignNodes_HomeNamesThemUntilTheyJoin(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		w.UseTLS()
 		n1 := w.StartHome(1)
@@ -103,6 +106,7 @@ func TestForeignNodes_HomeNamesThemUntilTheyJoin(t *testing.T) {
 
 // The handshake cannot compare the clusters while the upstream has none yet.
 func TestEdge_RefusesAnUpstreamThatJoinsAnotherClusterLater(t *testing.T) {
+	long.Skip(t)
 	for _, role := range []command.Role{command.RoleVoter, command.RoleEdge} {
 		t.Run(string(role), func(t *testing.T) {
 			agenttest.Simulate(t, func(w *agenttest.World) {
@@ -135,6 +139,7 @@ func TestEdge_RefusesAnUpstreamThatJoinsAnotherClusterLater(t *testing.T) {
 }
 
 func TestLearner_DoesNotJoinAnotherClusterThroughAVoterThatWasEmpty(t *testing.T) {
+	long.Skip(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		n1 := w.StartHome(1)
 		learner := w.StartLearner("east")

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/agent"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/agenttest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
@@ -41,6 +42,7 @@ func TestRestore_ResetsEdgesAndTheirClients(t *testing.T) {
 }
 
 func TestCompaction_WhileAnEdgeIsAway(t *testing.T) {
+	long.Skip(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		w.KeepHistory(5)
 		n1 := w.StartHome(1)
@@ -74,6 +76,7 @@ func TestCompaction_WhileAnEdgeIsAway(t *testing.T) {
 }
 
 func TestPromotion_ResetsAnEdgeThatIsAheadOfTheNewHome(t *testing.T) {
+	long.Skip(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		n1 := w.StartHome(1)
 		east := w.StartLearner("east")
@@ -116,6 +119,7 @@ func TestPromotion_ResetsAnEdgeThatIsAheadOfTheNewHome(t *testing.T) {
 }
 
 func TestDiskRevert_ResetsEdges(t *testing.T) {
+	long.Skip(t)
 	for name, writes := range map[string]int{"the edges are ahead": 1, "at the same revision": 6, "one revision behind": 7, "far behind": 20} {
 		t.Run(name, func(t *testing.T) {
 			agenttest.Simulate(t, func(w *agenttest.World) {

@@ -155,6 +155,7 @@ func TestDiskRevert_MakesAnEdgeSetItsNewerChangesAside(t *testing.T) {
 
 func TestDiskRevert_KeepsWhatOnlyACorruptReplicaHas(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	intact := func(*agenttest.Host, string) {}
 	record := func(h *agenttest.Host, file string) { h.CorruptIn(file, "to be corrupted") }
 	headers := func(h *agenttest.Host, file string) {
@@ -291,6 +292,7 @@ func collectFrom(h *agenttest.Host, e *agenttest.Host) {
 }
 
 func TestDiskRevert_DegradesAnEdgeUntilItHasSynchronized(t *testing.T) {
+	long.Skip(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		n1 := w.Add("n1", agenttest.Home, command.RoleVoter)
 		n1.Config.LogStore, n1.Config.BootstrapExpect = raftlog.Bolt, 1
@@ -321,6 +323,7 @@ func TestDiskRevert_DegradesAnEdgeUntilItHasSynchronized(t *testing.T) {
 }
 
 func TestDiskRevert_MarksAnEdgesFileIfALostDeleteWasCompacted(t *testing.T) {
+	long.Skip(t)
 	for deleted, want := range map[string]bool{"held/old": true, "other": false} {
 		agenttest.Simulate(t, func(w *agenttest.World) {
 			w.KeepHistory(10)

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/agenttest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/store"
 	"github.com/holdfast-db/holdfast/store/restore"
 	"github.com/holdfast-db/holdfast/store/snapfile"
@@ -68,6 +69,8 @@ func expectNoWarnings(w *agenttest.World, voter *agenttest.Host, edges ...*agent
 }
 
 func TestSuccessor_IsFollowedByEdgesOnEitherSideOfTheFork(t *testing.T) {
+	long.Skip(t)
+	long.LeaveToSoak(t)
 	const bulkKeys, bulkSize = 300, 1000
 	for _, feeder := range []string{"voter", "learner", "relay"} {
 		t.Run(feeder, func(t *testing.T) {
@@ -162,6 +165,7 @@ func TestSuccessor_IsFollowedByEdgesOnEitherSideOfTheFork(t *testing.T) {
 }
 
 func TestSuccessor_KeepsALockedOutEdgeOut(t *testing.T) {
+	long.Skip(t)
 	for _, when := range []string{"before the fork", "beyond the fork"} {
 		t.Run(when, func(t *testing.T) {
 			agenttest.Simulate(t, func(w *agenttest.World) {

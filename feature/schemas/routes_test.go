@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // join starts a node of a remote site in this process, and waits until it serves reads.
@@ -95,6 +96,7 @@ func TestSchemas_StopAPipeOrACopyAtAnEdgeBeforeItsFirstWrite(t *testing.T) {
 }
 
 func TestSet_ReportsTheValuesOfLockWaiters(t *testing.T) {
+	long.Skip(t)
 	n := clitest.NewNode(t)
 	clitest.StartNodeWithKeys(t, n)
 	session := func() string { return strings.Split(n.Request("PUT", "/v1/session/create", `{"TTL":"1h"}`), `"`)[3] }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestSchemas_RespectTokens(t *testing.T) {
@@ -22,6 +23,7 @@ func TestSchemas_RespectTokens(t *testing.T) {
 }
 
 func TestSchemas_StopALargeChangeBeforeItsFirstWrite(t *testing.T) {
+	long.Skip(t)
 	clitest.StartInDirWithACLs(t)
 	var records strings.Builder
 	for i := range command.CopyStepKeys + 1 {
@@ -54,6 +56,7 @@ func TestSchemas_LeaveAWayToRecover(t *testing.T) {
 }
 
 func TestSchemas_SkipOnlyInvalidKeysOfARecoveryOrSend(t *testing.T) {
+	long.Skip(t)
 	for _, line := range []string{"undo c/ --from s.snap", "restore --prefix c/ --from s.snap", "backup journal recover aside", "copy send from/ --to here/c/", "copy send from/ --to here/c/ --mode move"} {
 		t.Run(line, func(t *testing.T) {
 			clitest.StartInDirWithACLs(t)
@@ -67,6 +70,7 @@ func TestSchemas_SkipOnlyInvalidKeysOfARecoveryOrSend(t *testing.T) {
 }
 
 func TestSchemas_WarnOfMirrors(t *testing.T) {
+	long.Skip(t)
 	clitest.StartInDirWithACLs(t)
 	clitest.SucceedLines(t, "kv put from/k x", "schema set c/ --format int")
 	clitest.WantLine(t, "copy mirror from/ --to here/c/ --dry-run", 0, "would be created")

@@ -172,6 +172,7 @@ func TestACLMode_IsRaisedOnlyByAnotherClustersSnapshot(t *testing.T) {
 }
 
 func TestACLMode_FollowsTheVotersBeforeTheBootstrap(t *testing.T) {
+	long.Skip(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		n1 := w.StartHome(3)
 		n1.Put("key", "value")
@@ -192,6 +193,7 @@ func TestACLMode_FollowsTheVotersBeforeTheBootstrap(t *testing.T) {
 
 func TestRecovery_LeavesWitnessesTheirRestrictions(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	t.Run("rollback", func(t *testing.T) { testKeptRestrictions(t, false) })
 	t.Run("promotion", func(t *testing.T) { testKeptRestrictions(t, true) })
 }

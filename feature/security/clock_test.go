@@ -330,6 +330,7 @@ func TestReadmit_WorksThroughAVoterThatDoesNotLead(t *testing.T) {
 }
 
 func TestStoredCertificate_MayBeLostWhenASiteRestarts(t *testing.T) {
+	long.Skip(t)
 	for name, lose := range map[string]func(string) error{"corrupt": agenttest.Tear, "missing": os.Remove} {
 		t.Run(name, func(t *testing.T) {
 			agenttest.Simulate(t, func(w *agenttest.World) {

@@ -24,6 +24,7 @@ func awaitProblemOfOnlyEdge(w *agenttest.World, member *agenttest.Host, want str
 
 func TestStranded_HomeNamesTheNodesThatMissedARotation(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		w.UseTLS()
 		n1 := w.StartHome(1)

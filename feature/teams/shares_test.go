@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/accounting"
 	"github.com/holdfast-db/holdfast/internal/testutil/agenttest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // cluster is a world with the client of an administrator.
@@ -86,6 +87,8 @@ func (s *cluster) wantScarce(r accounting.Resource) {
 }
 
 func TestShares_KeepRoomForOtherTeamsAcrossLeaders(t *testing.T) {
+	long.Skip(t)
+	long.LeaveToSoak(t)
 	large := strings.Repeat("x", 2000)
 	for r, use := range map[accounting.Resource]func(context.Context, *client.Client, int) error{
 		accounting.ResourceResults: func(ctx context.Context, c *client.Client, i int) error {
@@ -140,6 +143,8 @@ func TestShares_KeepTheSessionsOfADeletedTokenWithItsTeam(t *testing.T) {
 }
 
 func TestShares_SlowDownATeamThatDisplacesRecentHistory(t *testing.T) {
+	long.Skip(t)
+	long.LeaveToSoak(t)
 	withTeams(t, func(s *cluster, a, b *client.Client) {
 		flood := func() (writes int) {
 			for end := time.Now().Add(time.Minute); writes < 200 && time.Now().Before(end); writes++ {

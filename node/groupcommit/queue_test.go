@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // submitLater submits w in the background, and returns once it waits or has its result.
@@ -78,6 +79,7 @@ func TestGroup_DropsExpiredWritesButWaitsForProposedOnes(t *testing.T) {
 }
 
 func TestGroup_RejectsWritesWhenTheQueueIsFull(t *testing.T) {
+	long.Skip(t)
 	for name, tc := range map[string]struct{ size, fit int }{
 		"default values": {command.DefaultMaxValue, 256},
 		"largest values": {32 << 20, 4},

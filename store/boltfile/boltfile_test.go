@@ -10,10 +10,12 @@ import (
 
 	"go.etcd.io/bbolt"
 
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 )
 
 func TestGet_ReadsFileWrittenByBolt(t *testing.T) {
+	long.Skip(t)
 	path := filepath.Join(t.TempDir(), "x.db")
 	db, err := bbolt.Open(path, 0o600, nil)
 	if err != nil {
@@ -67,6 +69,7 @@ func TestGet_ReadsFileWrittenByBolt(t *testing.T) {
 
 // Verify must accept every file that bbolt writes.
 func TestVerify_AcceptsFileWrittenByBolt(t *testing.T) {
+	long.Skip(t)
 	path := filepath.Join(t.TempDir(), "x.db")
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{NoSync: true, NoFreelistSync: true})
 	if err != nil {

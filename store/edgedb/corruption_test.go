@@ -121,6 +121,7 @@ func (f *intactFile) wantRightOrDamaged(t *testing.T, r *Replica, what string) {
 
 func TestReplica_ReportsCorruptionAfterOpen(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	f, dir := newIntactFile(t), t.TempDir()
 	path := filepath.Join(dir, replicaName)
 	try := func(what string, corrupt func()) {

@@ -83,6 +83,7 @@ func TestReplica_SurvivesAPowerLossAtAnyPoint(t *testing.T) {
 
 func TestReplica_RecoversFromAnyFailedOperation(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	summaries, ops := runDurableSteps(t, faultfs.Mount(t))
 	for _, errno := range []syscall.Errno{syscall.ENOSPC, syscall.EIO} {
 		for at := ops[0] + 1; at <= ops[len(ops)-1]; at++ {

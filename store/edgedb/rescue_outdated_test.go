@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/store/internal/storetest"
 )
@@ -80,6 +81,8 @@ func (b *busyReplica) countServed(t *testing.T, what string, r *Replica) (served
 
 // A failing disk can lose the writes of many commits. Its pages then look intact, but are out of date.
 func TestRescue_ServesNothingWrongFromOutdatedPages(t *testing.T) {
+	long.Skip(t)
+	long.LeaveToSoak(t)
 	random, running, restarted := seed.Rand(t), 0, 0
 	for round := range storetest.Rounds(20) {
 		b := newBusyReplica(t, random)

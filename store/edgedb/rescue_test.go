@@ -272,6 +272,7 @@ func (sp *specimen) eachRecord(t *testing.T, fn func(key []byte, from, to int)) 
 }
 
 func TestOpen_LosesOnlyTheKeyOfACorruptRecord(t *testing.T) {
+	long.Skip(t)
 	sp, random := newSpecimen(t, 0), seed.Rand(t)
 	sp.eachRecord(t, func(key []byte, from, to int) {
 		var v version

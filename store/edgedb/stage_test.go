@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
@@ -70,6 +71,7 @@ func TestStage_IsUndoneUnlessAnUpdateBuildsOnIt(t *testing.T) {
 }
 
 func TestApply_SplitsALargeRevisionIntoCommits(t *testing.T) {
+	long.Skip(t)
 	for name, keys := range map[string][]string{
 		"many keys":    numbered("k/", 20_000, "v"),
 		"large values": numbered("k/", 60, strings.Repeat("v", 200<<10)),

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/agent"
 	"github.com/holdfast-db/holdfast/internal/testutil/agenttest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // These tests replay the requests of Spring Cloud Consul Config and of Vault's storage backend, with their default settings.
@@ -98,6 +99,7 @@ func TestSpring_IsHealthyWithoutAToken(t *testing.T) {
 }
 
 func TestSpring_SeesChangesWithinASecond(t *testing.T) {
+	long.Skip(t)
 	atEachRole(t, springRules, nil, func(w *agenttest.World, c consulClient) {
 		w.Voters[0].Put("config/shop/colour", "red")
 		w.AwaitValue(time.Second, "config/shop/colour", "red", c.Host)
@@ -136,6 +138,7 @@ func TestSpring_SeesChangesWithinASecond(t *testing.T) {
 }
 
 func TestBlockingQuery_HoldsAClientThatAdvancesTheIndexOfSomethingMissing(t *testing.T) {
+	long.Skip(t)
 	atEachRole(t, `key_prefix "app/" { policy = "read" }`, nil, func(w *agenttest.World, c consulClient) {
 		ctx, stop := context.WithCancel(w.Ctx)
 		defer stop()
@@ -201,6 +204,7 @@ func TestVault_StoresEntriesUnderItsLock(t *testing.T) {
 }
 
 func TestVault_StoresEntriesUpToMaxValue(t *testing.T) {
+	long.Skip(t)
 	const maxValue = 2 << 20
 	atEachRole(t, vaultRules, func(cfg *agent.Config) { cfg.MaxValue = maxValue }, func(w *agenttest.World, c consulClient) {
 		entry := w.Noise(maxValue)

@@ -90,6 +90,7 @@ func TestDroppedLearner_IsListedAndLearnsOfRevocationsAndItsLockout(t *testing.T
 }
 
 func TestRemovePeer_StopsALearnerThatCannotApply(t *testing.T) {
+	long.Skip(t)
 	for _, fault := range []string{"read-only", "paused", "failed"} {
 		t.Run(fault, func(t *testing.T) {
 			agenttest.Simulate(t, func(w *agenttest.World) {

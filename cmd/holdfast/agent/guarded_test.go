@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/agent"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/agenttest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 var allGuarded = agent.Guarded{HTTP: true, Raft: true}
@@ -43,6 +44,7 @@ func expectCheck(w *agenttest.World, passes bool, hosts ...*agenttest.Host) {
 }
 
 func TestGuarded_RelyOnTheClustersACLMode(t *testing.T) {
+	long.Skip(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		w.UseTLS()
 		n1 := w.StartHomeWithACLs()
@@ -99,6 +101,7 @@ func TestGuarded_NewNodeStopsInAnOpenCluster(t *testing.T) {
 }
 
 func TestGuarded_NewNodeWaitsForTheACLBootstrap(t *testing.T) {
+	long.Skip(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		w.UseTLS()
 		n1 := w.StartHome(1)
@@ -129,6 +132,7 @@ func TestGuarded_VoterStartsAfterACrashThatFollowsTheBootstrap(t *testing.T) {
 }
 
 func TestGuarded_PeerPortNeedsAClusterThatRequiresTLS(t *testing.T) {
+	long.Skip(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		w.StartHome(3)
 		w.UseTLS()

@@ -15,6 +15,7 @@ import (
 
 func TestLearner_WithUnwritableDiskReportsAndForwards(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	for cause, events := range map[string][]string{
 		"read-only": {"replaced voter", "promotion and new leader"},
 		"no space":  {"restarted voter", "promotion"},

@@ -21,6 +21,7 @@ import (
 )
 
 func TestLearner_HonorsRevocationsThatItCannotApply(t *testing.T) {
+	long.Skip(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		n1 := w.StartHomeWithACLs()
 		revision := n1.Put("key", "value")

@@ -11,12 +11,14 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/agenttest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
 // The first learner has no room to fetch history after its repair, so it cannot send a copy to the second.
 func TestLearner_FetchesANewCopyFromAnotherMemberIfOneRefuses(t *testing.T) {
+	long.Skip(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		n1 := w.Add("n1", agenttest.Home, command.RoleVoter)
 		n1.Config.LogStore, n1.Config.BootstrapExpect = raftlog.Bolt, 1
@@ -43,6 +45,7 @@ func TestLearner_FetchesANewCopyFromAnotherMemberIfOneRefuses(t *testing.T) {
 }
 
 func TestLearner_WithoutDataWaitsForItsDisk(t *testing.T) {
+	long.Skip(t)
 	for _, disk := range []string{"read-only", "full"} {
 		t.Run(disk, func(t *testing.T) {
 			agenttest.Simulate(t, func(w *agenttest.World) {

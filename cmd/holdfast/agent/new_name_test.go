@@ -7,9 +7,12 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/internal/testutil/agenttest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestVoter_IsNotReadyUntilItsNewNameWorks(t *testing.T) {
+	long.Skip(t)
+	long.LeaveToSoak(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		w.StartHome(3)
 		time.Sleep(time.Minute)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/faultfs"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
@@ -95,6 +96,8 @@ func within(t *testing.T, limit time.Duration, what string, cond func() bool) {
 // If the disk hangs before the data directory is open, the node says so in the log and to clients.
 // It starts when the disk responds.
 func TestRun_ReportsStalledDiskAtStartup(t *testing.T) {
+	long.Skip(t)
+	long.LeaveToSoak(t)
 	disk := faultfs.Mount(t)
 	disk.Fail(faultfs.Fault{At: 1, Forever: true, Hang: true})
 	log := &logBuffer{}
@@ -115,6 +118,8 @@ func TestRun_ReportsStalledDiskAtStartup(t *testing.T) {
 
 // A brief disk failure causes only a brief outage.
 func TestRun_RestartsAfterDiskFailure(t *testing.T) {
+	long.Skip(t)
+	long.LeaveToSoak(t)
 	disk := faultfs.Mount(t)
 	ask := startSingleNode(t, disk, io.Discard)
 	write := func() bool { status, _ := ask("PUT", "/v1/kv/k"); return status == nethttp.StatusOK }

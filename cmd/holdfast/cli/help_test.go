@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // fullRoot returns the command tree as the user sees it.
@@ -118,6 +119,7 @@ func exampleCommands(example string) (commands [][]string) {
 }
 
 func TestExamples_ExistAndParse(t *testing.T) {
+	long.Skip(t)
 	eachCommand(fullRoot(), func(cmd *cobra.Command) {
 		shown := cliutil.OnlyGroups(cmd)
 		for _, args := range exampleCommands(cmd.Example) {

@@ -326,6 +326,7 @@ func TestKVFiles_WatchWaitsForANodeAtItsStart(t *testing.T) {
 }
 
 func TestKVWatch_WaitsForANodeAtItsStart(t *testing.T) {
+	long.Skip(t)
 	c := newFollowedCluster(t)
 	c.set(c.a, down)
 	args := []string{"kv", "watch", "--init", "app/", "--http-addr", c.a.address}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/feature/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // latency is the time that the store of these tests takes to open a segment.
@@ -77,6 +78,7 @@ func TestReader_OverlapsReadsOfSmallSegments(t *testing.T) {
 }
 
 func TestReader_LimitsTheBytesThatItReadsAhead(t *testing.T) {
+	long.Skip(t)
 	runFixture(t, func(t *testing.T, s *fixture) {
 		const valueSize = 400 << 10
 		value, random := make([]byte, valueSize), rand.NewChaCha8([32]byte{})

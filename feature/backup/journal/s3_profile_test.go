@@ -14,6 +14,8 @@ import (
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestAWSProfile_RunsCredentialProcess(t *testing.T) {
@@ -70,6 +72,7 @@ func TestAWSProfile_KeepsCredentialsUntilExpiredOrRejected(t *testing.T) {
 }
 
 func TestBucket_TrustsTheAWSCABundle(t *testing.T) {
+	long.Skip(t)
 	server := httptest.NewTLSServer(http.NotFoundHandler())
 	defer server.Close()
 	t.Chdir(t.TempDir())

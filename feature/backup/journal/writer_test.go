@@ -131,6 +131,7 @@ func (s *fixture) requireComplete(files journal.Store, from uint64) *journal.Cat
 }
 
 func TestWriter_TwoConcurrentWritersKeepEveryRevisionRestorable(t *testing.T) {
+	long.Skip(t)
 	runFixture(t, func(t *testing.T, s *fixture) {
 		s.follow(journal.Config{BaseEvery: 2 * time.Minute})
 		s.write(20, 700*time.Millisecond)

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/backup/journal/journaltest"
 	"github.com/holdfast-db/holdfast/internal/provenance"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
@@ -102,6 +103,7 @@ func (c compactingCluster) Propose(ctx context.Context, w command.Command) (comm
 }
 
 func TestRun_ContinuesAfterItsIndexIsCompacted(t *testing.T) {
+	long.Skip(t)
 	useSmallBatches(t)
 	const keys = 4 * batchKeys
 	fill := func(c compactingCluster, value string) uint64 {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // newLargeCluster returns a cluster with the key "other", and the keys a/0 to a/9. The first step of a
@@ -20,6 +21,7 @@ func newLargeCluster(t *testing.T) *cluster {
 }
 
 func TestPlan_TellsChangesOfTheSourceFromOthersAfterACompaction(t *testing.T) {
+	long.Skip(t)
 	for _, tt := range []struct {
 		change command.Command
 		want   bool
@@ -99,6 +101,7 @@ func TestPlan_FindsObstaclesOfLaterStepsBeforeTheFirst(t *testing.T) {
 }
 
 func TestChangedDuringLastStep_SeesWritesAfterThePlan(t *testing.T) {
+	long.Skip(t)
 	for _, move := range []bool{false, true} {
 		for key, want := range map[string]bool{"other": false, "a/0": true, "a/new": true} {
 			c := newLargeCluster(t)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
@@ -100,6 +101,7 @@ func TestMirror_AppliesEachChangeOnceWhenTwoNodesRunIt(t *testing.T) {
 }
 
 func TestMirror_SplitsOnlyOversizedRevisions(t *testing.T) {
+	long.Skip(t)
 	synctest.Test(t, func(t *testing.T) {
 		a, b := newNode(t, "a"), newNode(t, "b")
 		mirror(t, "m", a.under(""), b.under(""))

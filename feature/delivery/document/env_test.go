@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestParseEnv_RefusesWhatDependsOnTheDialect(t *testing.T) {
@@ -58,6 +60,7 @@ func TestParseEnv_LoadsOrdinaryValues(t *testing.T) {
 }
 
 func TestParseEnv_LimitsExpansion(t *testing.T) {
+	long.Skip(t)
 	bomb := "A0=" + strings.Repeat("x", 1<<20) + "\n"
 	for i := range 40 {
 		bomb += fmt.Sprintf("A%d=$A%d$A%[2]d\n", i+1, i)

@@ -6,9 +6,11 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestKVFiles_EverydayUseHasNoEffects(t *testing.T) {
+	long.Skip(t)
 	clitest.StartInDirWithKeys(t, "app/a app/b app/c")
 	clitest.WantNoWarning(t, "kv pull app/ d")
 	for _, text := range []string{"2", "\n", "3", "2"} {
@@ -24,6 +26,7 @@ func TestKVFiles_EverydayUseHasNoEffects(t *testing.T) {
 }
 
 func TestKVFiles_EffectsNeedAllow(t *testing.T) {
+	long.Skip(t)
 	clitest.StartInDirWithKeys(t, "k")
 	for i, c := range []struct{ steps, line, kind string }{
 		{"kv pull @ d; kv put @/a 2", "kv sync d @", "overwrite"},

@@ -72,6 +72,7 @@ func prepareFiles(t *testing.T, steps, command, prefix, other string) {
 
 func TestOrigin_GuardsEachCommandInEachState(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	clitest.StartInDirWithKeys(t, "k")
 	other := os.Getenv("HOLDFAST_HTTP_ADDR")
 	clitest.StartInDirWithKeys(t, "k")
@@ -112,6 +113,7 @@ func TestOrigin_GuardsEachCommandInEachState(t *testing.T) {
 }
 
 func TestOrigin_ProtectsSecretsInDocumentsAndPublicFiles(t *testing.T) {
+	long.Skip(t)
 	clitest.StartInDirWithKeys(t, "k")
 	open := "--http-addr=" + os.Getenv("HOLDFAST_HTTP_ADDR")
 	clitest.StartInDirWithACLs(t, "app/A")

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestOrigin_LimitsARepairToTheExportedPrefix(t *testing.T) {
@@ -69,6 +70,7 @@ func TestBulkCopies_WarnOfAnEmptySource(t *testing.T) {
 }
 
 func TestSecrets_AreNotLoadedOrPrintedToPublicFiles(t *testing.T) {
+	long.Skip(t)
 	clitest.StartInDirWithKeys(t, "app/a")
 	clitest.EditFile(t, "t.json", `{"AccessorID":"a","SecretID":"d209870b-c380-404b-b4e7-f38723b65051"}`)
 	clitest.WantLine(t, "kv load t.json app/", 1, "a saved token")

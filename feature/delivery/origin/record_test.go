@@ -7,9 +7,11 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestOrigin_SurvivesSavingByRename(t *testing.T) {
+	long.Skip(t)
 	clitest.StartInDirWithACLs(t, "app/a", "app/b")
 	for i := range 50 { // These records exceed the room that a directory has.
 		clitest.SucceedLines(t, fmt.Sprintf("kv render app/ -o %d.yaml", i))
@@ -36,6 +38,7 @@ func TestOrigin_MarksAPartialRender(t *testing.T) {
 }
 
 func TestOrigin_IncludesTheRootOfTheToken(t *testing.T) {
+	long.Skip(t)
 	clitest.StartInDirWithACLs(t, "app/k", "b/app/k", "a/app/k")
 	a := " --token " + clitest.TokenFrom(t, "acl", "token", "create", "--write-prefix=a/", "--root=a/").SecretID
 	b := " --token " + clitest.TokenFrom(t, "acl", "token", "create", "--write-prefix=b/", "--root=b/").SecretID

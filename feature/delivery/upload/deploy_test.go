@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/agenttest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 )
 
@@ -46,6 +47,8 @@ func revisionOfApp(h *agenttest.Host) uint64 {
 // The sites have 2 Mbit/s, and the voters their documented minimum of 10 Mbit/s. With an edge the voters have 100 Mbit/s,
 // because an edge leaves a follower that needs many seconds to forward the deploy, and then cannot tell the outcome.
 func TestDeploy_OfTheLargestSizeIsOneRevisionOverSlowLinks(t *testing.T) {
+	long.Skip(t)
+	long.LeaveToSoak(t)
 	for role, homeRate := range map[command.Role]int{command.RoleLearner: 1_250_000, command.RoleEdge: 12_500_000} {
 		t.Run(string(role), func(t *testing.T) {
 			agenttest.Simulate(t, func(w *agenttest.World) {
@@ -92,6 +95,7 @@ func TestDeploy_OfTheLargestSizeIsOneRevisionOverSlowLinks(t *testing.T) {
 }
 
 func TestDeploy_CASCountsOnlyChangesUnderThePrefix(t *testing.T) {
+	long.Skip(t)
 	for _, compacted := range []bool{false, true} {
 		t.Run(fmt.Sprint("compacted=", compacted), func(t *testing.T) {
 			agenttest.Simulate(t, func(w *agenttest.World) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/agenttest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // expectExit launches h, and checks that it exits with an error that contains text.
@@ -33,6 +34,7 @@ func problemOf(h *agenttest.Host, other *agenttest.Host) string {
 }
 
 func TestListen_WaitsForAnAbsentAddressIfTheNodeHasData(t *testing.T) {
+	long.Skip(t)
 	for name, cause := range map[string]error{"unassigned": syscall.EADDRNOTAVAIL, "unresolved": &net.DNSError{Err: "no such host"}} {
 		t.Run(name, func(t *testing.T) {
 			agenttest.Simulate(t, func(w *agenttest.World) {

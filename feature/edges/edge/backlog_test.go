@@ -48,6 +48,7 @@ func followVersion(h *agenttest.Host, ctx context.Context, running *sync.WaitGro
 
 func TestBlockingQueries_SkipAVersionThatWasRolledBackWhileTheSiteWasAway(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	// The links survive the shorter outage, and then deliver the bad version from their buffers.
 	for _, away := range []time.Duration{6 * time.Second, 40 * time.Second} {
 		t.Run(away.String(), func(t *testing.T) {
@@ -95,6 +96,7 @@ func TestBlockingQueries_SkipAVersionThatWasRolledBackWhileTheSiteWasAway(t *tes
 }
 
 func TestBlockingQueries_GetAValueSoonAfterTheirNodeServesIt(t *testing.T) {
+	long.Skip(t)
 	for _, link := range []string{"trickles", "fails again"} {
 		t.Run(link, func(t *testing.T) {
 			agenttest.Simulate(t, func(w *agenttest.World) {

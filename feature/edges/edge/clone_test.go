@@ -29,6 +29,7 @@ func isConfirmed(h *agenttest.Host, site string) bool {
 
 func TestClone_IsReportedAndDoesNotSatisfyAwait(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	// Each case returns the original and its copy. Both hosts of a copy that was made of a running edge look
 	// like a restart until both have been heard from.
 	for name, start := range map[string]func(w *agenttest.World) (original, twin *agenttest.Host){
@@ -113,6 +114,7 @@ func awaitCloned(h *agenttest.Host, a, b *agenttest.Host) {
 }
 
 func TestClone_IsASecondHostWithTheSameName(t *testing.T) {
+	long.Skip(t)
 	// Each case returns the host that has the name, and the one that is rejected.
 	for name, start := range map[string]func(w *agenttest.World) (holder, rejected *agenttest.Host){
 		"that is new": func(w *agenttest.World) (*agenttest.Host, *agenttest.Host) {
@@ -152,6 +154,7 @@ func TestClone_IsASecondHostWithTheSameName(t *testing.T) {
 }
 
 func TestClone_IsNotTheReplacementOfADeadHost(t *testing.T) {
+	long.Skip(t)
 	for name, replace := range map[string]func(*agenttest.World, *agenttest.Host, ...*agenttest.Host) *agenttest.Host{"from its image": startClone, "with an empty disk": startNamesake} {
 		for edges := 1; edges <= 2; edges++ {
 			t.Run(fmt.Sprintf("%s, as one of %d edges", name, edges), func(t *testing.T) {

@@ -69,6 +69,7 @@ var failoverOperations = map[string]func(ctx context.Context, c *client.Client, 
 
 func TestClient_FailsOverUnlessTheResultDependsOnTheSite(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	for state, fail := range map[string]func(*agenttest.Host){
 		"dead": (*agenttest.Host).KillProcess,
 		"cut off": func(h *agenttest.Host) {

@@ -43,6 +43,8 @@ func queueSize(h *agenttest.Host) int {
 }
 
 func TestEdge_FollowsALargeRevisionAsAWhole(t *testing.T) {
+	long.Skip(t)
+	long.LeaveToSoak(t)
 	for name, interrupt := range map[string]func(n1, relay *agenttest.Host){
 		"undisturbed": func(_, _ *agenttest.Host) {},
 		"a crash": func(_, relay *agenttest.Host) {
@@ -98,6 +100,7 @@ func TestEdge_FollowsALargeRevisionAsAWhole(t *testing.T) {
 
 func TestSynchronize_FollowsALargeRevisionMeanwhile(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		n1, shop := startWithQueue(w)
 		n1.Fill("menu/", 400, 2000)

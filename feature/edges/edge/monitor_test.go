@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/agenttest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestPause_HoldsBackKeysButNotRevocations(t *testing.T) {
@@ -157,6 +158,7 @@ func TestPause_LeavesAnUpstreamThatNoLongerFollows(t *testing.T) {
 }
 
 func TestPause_IsShownAtHomeAndCostsNoMoreTraffic(t *testing.T) {
+	long.Skip(t)
 	for name, edges := range map[string]int{"alone": 1, "behind a relay": 2} {
 		t.Run(name, func(t *testing.T) {
 			agenttest.Simulate(t, func(w *agenttest.World) {
@@ -238,6 +240,7 @@ func TestInspectEdge_WorksFromAnyMemberAndThroughRelays(t *testing.T) {
 }
 
 func TestScrape_AddsLittleToALearnersIdleTraffic(t *testing.T) {
+	long.Skip(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		n1 := w.StartHome(1)
 		plain, feeder := w.StartLearner("east"), w.StartLearner("west")

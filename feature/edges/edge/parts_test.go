@@ -89,6 +89,7 @@ func TestEdge_GetsRevocationsWhileALargeValueArrives(t *testing.T) {
 
 func TestSite_ResumesATransferAtTheEdgeThatBeganIt(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	const size = 500_000
 	for name, held := range map[string][]string{"an added prefix": {"config/"}, "a held value": {"config/", "menu/"}} {
 		t.Run(name, func(t *testing.T) {
@@ -117,6 +118,7 @@ func TestSite_ResumesATransferAtTheEdgeThatBeganIt(t *testing.T) {
 }
 
 func TestSite_TakesAnAddedPrefixFromTheEdgeThatHasIt(t *testing.T) {
+	long.Skip(t)
 	for name, cutOff := range map[string]bool{"with a link": false, "while cut off": true} {
 		t.Run(name, func(t *testing.T) {
 			agenttest.Simulate(t, func(w *agenttest.World) {

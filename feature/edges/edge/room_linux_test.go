@@ -19,6 +19,7 @@ import (
 
 func TestReplica_ReportsAndAwaitsRoomForANewCopy(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	for _, role := range []command.Role{command.RoleLearner, command.RoleEdge} {
 		t.Run(string(role), func(t *testing.T) {
 			agenttest.Simulate(t, func(w *agenttest.World) {
@@ -83,6 +84,7 @@ func TestReplica_ReportsAndAwaitsRoomForANewCopy(t *testing.T) {
 
 func TestEdge_GivesUpADownloadThatDoesNotFit(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	for _, c := range []struct {
 		name                             string
 		keys, versions                   int
@@ -180,6 +182,7 @@ func startCramped(w *agenttest.World) (n1, e *agenttest.Host, free func()) {
 }
 
 func TestEdge_FollowsWithoutRoomToEraseWithdrawnKeys(t *testing.T) {
+	long.Skip(t)
 	for _, undo := range []bool{false, true} {
 		agenttest.Simulate(t, func(w *agenttest.World) {
 			n1, e, free := startCramped(w)
@@ -253,6 +256,7 @@ func TestEdge_RepairsItselfOnceANarrowerPolicyFits(t *testing.T) {
 
 func TestEdge_RecoversFromHomeAfterItsDataHasFilledTheDisk(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	for _, remedy := range []string{"withdrawal", "late withdrawal", "shorter history", "withdrawal after corruption"} {
 		t.Run(remedy, func(t *testing.T) {
 			agenttest.Simulate(t, func(w *agenttest.World) {
@@ -319,6 +323,7 @@ func TestEdge_RecoversFromHomeAfterItsDataHasFilledTheDisk(t *testing.T) {
 }
 
 func TestSynchronize_DoesNotFillTheDiskWithOverwrittenValues(t *testing.T) {
+	long.Skip(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		n1 := w.StartHome(1)
 		n1.Fill("config/", 300, 3000)

@@ -78,6 +78,7 @@ func TestEdge_GetsCurrentValuesBeforeMissedChanges(t *testing.T) {
 
 func TestEdge_CompletesAnInterruptedReplay(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	// Each function returns the keys that it has changed.
 	for name, interrupt := range map[string]func(w *agenttest.World, n1 *agenttest.Host, shop []*agenttest.Host) []string{
 		"a restart": func(w *agenttest.World, _ *agenttest.Host, shop []*agenttest.Host) []string {
@@ -124,6 +125,7 @@ func TestEdge_CompletesAnInterruptedReplay(t *testing.T) {
 }
 
 func TestEdge_ResumesAShortcutOnANewLink(t *testing.T) {
+	long.Skip(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		n1 := w.StartHome(1)
 		e := w.StartEdge("shop")
@@ -145,6 +147,7 @@ func TestEdge_ResumesAShortcutOnANewLink(t *testing.T) {
 }
 
 func TestEdge_ReportsAStreamAsStaleUntilItsReplayEnds(t *testing.T) {
+	long.Skip(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		n1 := w.StartHome(1)
 		shop := w.StartSite("shop", 2)
@@ -188,6 +191,7 @@ func TestEdge_ReportsAStreamAsStaleUntilItsReplayEnds(t *testing.T) {
 
 func TestEdge_KeepsItsStreamsWhenItReturnsToAReplayingSibling(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	for name, meanwhile := range map[string]func(w *agenttest.World, n1 *agenttest.Host){
 		"connected": func(w *agenttest.World, _ *agenttest.Host) { w.Heal() },
 		"cut off":   func(w *agenttest.World, _ *agenttest.Host) { w.Heal(); w.CutOff("shop") },

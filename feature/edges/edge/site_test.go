@@ -93,6 +93,7 @@ func TestSite_ReplacesItsRelayWithinFiveSeconds(t *testing.T) {
 // follows that relay.
 func TestSite_ReplacesItsRelayInTimeWhateverTheOrderOfDetection(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		n1 := w.StartHome(1)
 		shop := w.StartSite("shop", 5)
@@ -117,6 +118,7 @@ func TestSite_ReplacesItsRelayInTimeWhateverTheOrderOfDetection(t *testing.T) {
 }
 
 func TestSite_MovesItsLinkToTheEdgeThatReachesHome(t *testing.T) {
+	long.Skip(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		n1 := w.StartHome(1)
 		shop := w.StartSite("shop", 3)
@@ -130,6 +132,7 @@ func TestSite_MovesItsLinkToTheEdgeThatReachesHome(t *testing.T) {
 }
 
 func TestSite_NewEdgeCopiesFromASibling(t *testing.T) {
+	long.Skip(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		n1 := w.StartHome(1)
 		n1.Fill("key/", 500, 1000)
@@ -147,6 +150,7 @@ func TestSite_NewEdgeCopiesFromASibling(t *testing.T) {
 }
 
 func TestSite_CatchesUpWithTheFreshestEdgeWhileCutOff(t *testing.T) {
+	long.Skip(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		n1 := w.StartHome(1)
 		shop := w.StartSite("shop", 3)
@@ -182,6 +186,7 @@ func TestSite_CatchesUpWithTheFreshestEdgeWhileCutOff(t *testing.T) {
 }
 
 func TestSite_HasTwoLinksOnlyWhileItsLANIsSplit(t *testing.T) {
+	long.Skip(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		n1 := w.StartHome(1)
 		shop := w.StartSite("shop", 4)
@@ -215,6 +220,7 @@ func checkReports(w *agenttest.World, member *agenttest.Host, written map[string
 }
 
 func TestReports_NeverClaimAChangeThatAnEdgeLacks(t *testing.T) {
+	long.Skip(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		n1 := w.StartHome(1)
 		n1.Limit("shop", "in/")
@@ -282,6 +288,7 @@ func TestReports_NameTheEdgesThatAreGone(t *testing.T) {
 
 func TestLock_MovesFromAFrozenLearnerToAnEdgeOfItsSite(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		w.StartHomeWithACLs()
 		learner := w.StartLearner("east")

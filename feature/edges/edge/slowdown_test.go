@@ -12,6 +12,7 @@ import (
 
 func TestEdge_RevocationsFlowAfterTheLinkSlowsDown(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	for name, c := range map[string]struct {
 		limit    time.Duration
 		transfer func(w *agenttest.World, n1, e *agenttest.Host)

@@ -18,6 +18,7 @@ import (
 )
 
 func TestSubset_ForeignDataReachesNeitherLinkNorDisk(t *testing.T) {
+	long.Skip(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		n1 := w.StartHomeWithACLs()
 		n1.Limit("shop*", "config/", "shops/{site}/")
@@ -173,6 +174,7 @@ func TestSubset_NarrowingErasesTheWithdrawnKeys(t *testing.T) {
 
 // A relay can take long to fetch a new prefix. A policy that also withdraws one must not wait for that.
 func TestSubset_WithdrawalDoesNotWaitForAddedKeys(t *testing.T) {
+	long.Skip(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		n1 := w.StartHome(1)
 		n1.Limit("shop", "old/")
@@ -199,6 +201,7 @@ func TestSubset_WithdrawalDoesNotWaitForAddedKeys(t *testing.T) {
 // Compaction during the comparison makes the withdrawal take a synchronization, which the next policy interrupts.
 func TestSubset_FetchesAPrefixThatReturnsDuringItsWithdrawal(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		w.KeepHistory(100)
 		n1 := w.StartHome(1)
@@ -223,6 +226,7 @@ func TestSubset_FetchesAPrefixThatReturnsDuringItsWithdrawal(t *testing.T) {
 }
 
 func TestFetch_AppliesAHugeRevisionAtomically(t *testing.T) {
+	long.Skip(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		n1 := w.StartHome(1)
 		shop := w.StartSite("shop", 2)
@@ -268,6 +272,7 @@ func alter(h *agenttest.Host, key, value string) {
 }
 
 func TestVerify_RepairsAnAlteredReplica(t *testing.T) {
+	long.Skip(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		n1 := w.StartHome(1)
 		n1.Fill("key/", 500, 1000)
@@ -294,6 +299,7 @@ func TestVerify_RepairsAnAlteredReplica(t *testing.T) {
 }
 
 func TestVerify_FindsNoDifferenceDuringWritesAndCompaction(t *testing.T) {
+	long.Skip(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		w.KeepHistory(20)
 		n1 := w.StartHome(1)

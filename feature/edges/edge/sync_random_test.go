@@ -20,6 +20,7 @@ import (
 // edge serves meanwhile must be the state at its revision, and in the end it must have all history.
 func TestSynchronize_ConvergesAfterRandomIncidents(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	subsets := [][]string{{"a/"}, {"a/", "b/"}, {"a/1", "c/"}, {"a/", "b/", "c/"}, {"b/2", "c/"}}
 	for seed := range seed.Series(4) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -128,6 +128,7 @@ func TestSubset_HeldKeysAndRevocationsFlowWhileAPrefixIsAdded(t *testing.T) {
 }
 
 func TestSynchronize_FinishesHoweverShortHistoryIs(t *testing.T) {
+	long.Skip(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		w.KeepHistory(1)
 		n1 := w.StartHome(1)
@@ -154,6 +155,7 @@ func TestSynchronize_FinishesHoweverShortHistoryIs(t *testing.T) {
 
 func TestSynchronize_FetchesOnlyTheKeysThatDiffer(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	// Each function prepares an incident, and returns what makes it happen once the keys have changed.
 	for name, prepare := range map[string]func(w *agenttest.World, n1 *agenttest.Host) func(){
 		"a restore": func(_ *agenttest.World, n1 *agenttest.Host) func() { return n1.Save() },
@@ -249,6 +251,7 @@ func TestSitePolicy_LimitsTheHistoryOfEdges(t *testing.T) {
 }
 
 func TestSubset_HeldKeysFlowWhileALargeValueIsAdded(t *testing.T) {
+	long.Skip(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		n1 := w.StartHome(1)
 		n1.Limit("shop", "config/")
@@ -268,6 +271,7 @@ func TestSubset_HeldKeysFlowWhileALargeValueIsAdded(t *testing.T) {
 
 func TestSubset_HeldKeysFlowWhileAnAddedPrefixIsWritten(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	const size = 600_000
 	for name, write := range map[string]func(n1 *agenttest.Host){
 		"small values":  func(n1 *agenttest.Host) { n1.Fill("menu/", size/1000, 1000) },
@@ -312,6 +316,7 @@ func TestSubset_HeldKeysFlowWhileAnAddedPrefixIsWritten(t *testing.T) {
 }
 
 func TestSubset_AddsAPrefixWhoseLargeValueKeepsChanging(t *testing.T) {
+	long.Skip(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		n1 := w.StartHome(1)
 		n1.Limit("shop", "config/")
@@ -333,6 +338,7 @@ func TestSubset_AddsAPrefixWhoseLargeValueKeepsChanging(t *testing.T) {
 
 func TestSubset_AddsAPrefixAcrossOutagesThatOutlastHistory(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	for _, written := range []string{"config/price", "other"} {
 		for _, restart := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s restart=%t", written, restart), func(t *testing.T) {

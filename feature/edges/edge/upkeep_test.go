@@ -12,9 +12,11 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/condition"
 	"github.com/holdfast-db/holdfast/internal/testutil/agenttest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestEdges_ListOutdatedOnesBehindARelayAndWhileUnreachable(t *testing.T) {
+	long.Skip(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		n1 := w.StartHome(1)
 		chain := w.StartChain("shop", 2)
@@ -46,6 +48,7 @@ func TestEdges_ListOutdatedOnesBehindARelayAndWhileUnreachable(t *testing.T) {
 }
 
 func TestStatus_TellsTheSitesTokensWhyItIsCutOff(t *testing.T) {
+	long.Skip(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		n1 := w.StartHomeWithACLs()
 		token := func(name, rules string, sites ...string) string {

@@ -40,6 +40,7 @@ type release struct {
 // with the first release of its application, and ends with the rollback of a completed one.
 func TestSimulation_CompletesGoodReleasesAndStopsBadOnes(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	const fleets, pairs = 20, 5
 	settings := guideSettings(t)
 	var stopped atomic.Int32

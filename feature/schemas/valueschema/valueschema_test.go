@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/fair"
 	"github.com/holdfast-db/holdfast/internal/provenance"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func compiled(format, schema string) (*Set, error) {
@@ -30,6 +31,7 @@ func expect(t *testing.T, input string, err error, want string) {
 func nested(depth int) string { return strings.Repeat("[", depth) + strings.Repeat("]", depth) }
 
 func TestValidate_Values(t *testing.T) {
+	long.Skip(t)
 	const port = `{"required":["port"],"properties":{"port":{"type":"integer","maximum":9}}}`
 	const union = `{"oneOf":[{"type":"null"},{"type":"object","properties":{"kind":{"const":"file"}}},
 		{"type":"object","required":["port"],"properties":{"kind":{"const":"tcp"},"port":{"type":"integer"}}}]}`
@@ -122,6 +124,7 @@ func TestValidate_Values(t *testing.T) {
 
 // Each match is well within its own limit, unless the machine stalls during one. Both limits are in real time.
 func TestValidate_LimitsAllBacktrackingOfAValue(t *testing.T) {
+	long.Skip(t)
 	set, err := compiled("json", `{"items":{"pattern":"^(?=a)(a|aa)+\\1$"}}`)
 	if err != nil {
 		t.Fatal(err)
@@ -202,6 +205,7 @@ func TestValidate_DoesNotWaitForABusyNeighbor(t *testing.T) {
 }
 
 func TestCompile_AcceptsLargeSchemasAndECMAScriptPatterns(t *testing.T) {
+	long.Skip(t)
 	var large strings.Builder
 	for i := 0; large.Len() < 511<<10; i++ {
 		fmt.Fprintf(&large, `"p%d":{"type":"string","pattern":"^[a-z]{1,63}$"},`, i)

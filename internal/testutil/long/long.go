@@ -1,4 +1,4 @@
-// Package long sorts tests by their cost: make test runs the quick ones, CI adds the long ones, and
+// Package long sorts tests by their cost: make test runs the quick ones, CI adds most of the long ones, and
 // a week of make soak runs all of them.
 package long
 
@@ -13,11 +13,20 @@ import (
 // command that runs the test. Any skip without it fails CI.
 const Attribute = "runs-in"
 
-// Skip skips the test under -short. Use it for a test that takes more than a second of CPU time, or waits for five.
+// Skip skips the test under -short. Use it for a test that takes more than half a second of CPU time, or waits for five.
 func Skip(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
 		LeaveTo(t, "make test LONG=1")
+	}
+}
+
+// LeaveToSoak skips the test in CI. Unlike with SoakOnly, every other command runs it. Use it for a test that takes
+// more than three seconds of CPU time, unless it is the only one of its subject.
+func LeaveToSoak(t testing.TB) {
+	t.Helper()
+	if os.Getenv("HOLDFAST_CI") != "" {
+		LeaveTo(t, "make soak")
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/logentry"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // fixture runs Timers over sessions that are kept in a map.
@@ -277,6 +278,7 @@ func TestTimers_RetryFailedDestroyUnlessRenewed(t *testing.T) {
 }
 
 func TestTimers_UseNoGoroutinePerSession(t *testing.T) {
+	long.Skip(t)
 	runFixture(t, func(s *fixture) {
 		const many = 100_000
 		for i := range many {

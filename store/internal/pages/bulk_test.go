@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 	"github.com/holdfast-db/holdfast/store/boltfile"
 )
@@ -103,6 +104,7 @@ func wantValidFile(t *testing.T, db *bbolt.DB, names []string, tables [][]pair) 
 
 // bbolt must be able to read the records of a BulkFile, delete them and add new ones.
 func TestBulkFile_IsAValidBoltFile(t *testing.T) {
+	long.Skip(t)
 	page := os.Getpagesize()
 	r := rand.New(rand.NewPCG(seed.Value(), 2))
 	small := func(int) int { return r.IntN(300) }

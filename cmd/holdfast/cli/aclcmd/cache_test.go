@@ -8,9 +8,11 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestCache_FollowsChangesOfItsRules(t *testing.T) {
+	long.Skip(t)
 	l, _ := clitest.StartBootstrapped(t)
 	grant := func(key string) {
 		clitest.WantParts(t, clitest.Run(t, fmt.Sprintf(`key %q { policy = "read" }`, key), "acl", "policy", "put", "team", "-", "--allow=expose"), 0)

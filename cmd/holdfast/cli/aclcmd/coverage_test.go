@@ -5,9 +5,11 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestCommands_CheckWhatAPrefixOrTokenCovers(t *testing.T) {
+	long.Skip(t)
 	l := clitest.StartWithACL(t, "--bootstrap-expect=1")
 	l.Request("GET", "/readyz", "")
 	l.WaitMember()

@@ -13,11 +13,13 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/agent"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/agentcmd"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // Address ranges in the configuration file take effect without a restart. An invalid file changes
 // nothing.
 func TestAgent_ReloadsAccessRulesFromConfigFile(t *testing.T) {
+	long.Skip(t)
 	file := filepath.Join(t.TempDir(), "c.yaml")
 	write := func(text string) {
 		t.Helper()

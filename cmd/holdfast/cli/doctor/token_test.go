@@ -28,6 +28,7 @@ import (
 	"github.com/holdfast-db/holdfast/feature/security/pki"
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/condition"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // twoSites describes the state of the voter n1 and the learner e1.
@@ -178,6 +179,7 @@ func fillBacklog(t *testing.T, l net.Listener) {
 }
 
 func TestCommands_KeepTheManagementTokenAtHomeWhileAVoterResponds(t *testing.T) {
+	long.Skip(t)
 	const management = acl.ManagementPolicy // the stubs give each token the policy of the same ID
 	for name, c := range map[string]struct {
 		twoSites
@@ -215,6 +217,7 @@ func TestCommands_KeepTheManagementTokenAtHomeWhileAVoterResponds(t *testing.T) 
 }
 
 func TestAdminEnv_ReadsFromAnyNodeThatResponds(t *testing.T) {
+	long.Skip(t)
 	const wan = 200 * time.Millisecond
 	for name, c := range map[string]struct {
 		twoSites

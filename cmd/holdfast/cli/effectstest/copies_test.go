@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestRepair_RejectsAnEmptySource(t *testing.T) {
@@ -58,6 +59,7 @@ func TestSave_AsksBeforeReplacingKeysWithNone(t *testing.T) {
 }
 
 func TestMirror_StopsIfARestoreRemovesMostKeys(t *testing.T) {
+	long.Skip(t)
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a")
 	file := filepath.Join(t.TempDir(), "old.snap")
 	clitest.Succeed(t, "snapshot", "save", file)
@@ -82,6 +84,7 @@ func TestKVExport_ReportsKeysThatLoseTheirSession(t *testing.T) {
 }
 
 func TestJobsSwitch_StopsWhileTheSourceHasLocks(t *testing.T) {
+	long.Skip(t)
 	l := clitest.NewNode(t)
 	clitest.StartNodeWithKeys(t, l, "app/a")
 	l.Request("PUT", "/v1/kv/app/leader?acquire="+strings.TrimSpace(clitest.Succeed(t, "session", "create").Out), "1")

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestRestore_KeepsTheHoldersOfASemaphoreInUse(t *testing.T) {
@@ -51,6 +52,7 @@ func TestSend_DoesNotEndLocksAtTheTarget(t *testing.T) {
 }
 
 func TestMirror_DoesNotForwardAWriteThatRequiresAJournal(t *testing.T) {
+	long.Skip(t)
 	l := clitest.NewNode(t)
 	dir := t.TempDir()
 	clitest.StartNodeWithKeys(t, l, "a/k")

@@ -150,6 +150,7 @@ func (f copyFixture) prepare(t *testing.T, line, hazard string) string {
 
 func TestBulkCopies_GuardOrDeclareEachHazard(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	f := newCopyFixture(t)
 	for pattern, row := range copyMatrix() {
 		for i, cell := range row {
@@ -190,6 +191,7 @@ func TestBulkCopies_GuardOrDeclareEachHazard(t *testing.T) {
 
 func TestBulkCopies_CheckTheOriginOnlyWhereItMatters(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	f := newCopyFixture(t)
 	clitest.SucceedLines(t, "kv put foreign/other 1")
 	clitest.WantNoWarning(t, "kv import foreign.json", "kv import foreign.json", "kv import foreign.json --prefix new/", "kv import partial.json --allow expose",

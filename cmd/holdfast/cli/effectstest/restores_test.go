@@ -41,6 +41,7 @@ func TestExport_NewRunTellsARestoreFromDeletes(t *testing.T) {
 }
 
 func TestRestore_OfAPrefixDoesNotExposeProtectedKeys(t *testing.T) {
+	long.Skip(t)
 	file, backup := filepath.Join(t.TempDir(), "all.snap"), t.TempDir()
 	clitest.StartBootstrapped(t)
 	clitest.Succeed(t, "kv", "put", "app/password", "secret")

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // ruleCase pairs a mistake with the correct command that is most like it. In a command line, "" is an empty
@@ -226,6 +227,7 @@ var ruleCases = []ruleCase{
 
 // TestCommands_AreRefusedOnlyForHarmThatTheyDoNotState keeps both sides of the rule for safeguards. Add a case with each new safeguard.
 func TestCommands_AreRefusedOnlyForHarmThatTheyDoNotState(t *testing.T) {
+	long.Skip(t)
 	for _, c := range ruleCases {
 		t.Run(c.name, func(t *testing.T) {
 			expand := c.prepare(t)

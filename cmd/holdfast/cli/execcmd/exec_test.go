@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/delivery/document"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestExecEnvironment_MapsKeysToVariables(t *testing.T) {
@@ -119,6 +120,7 @@ func TestExec_RejectsInvalidCommandLines(t *testing.T) {
 }
 
 func TestExec_RunsCommandsAgainstANode(t *testing.T) {
+	long.Skip(t)
 	node, root := clitest.StartBootstrapped(t)
 	t.Setenv("CONSUL_HTTP_TOKEN", "")
 	put := func(key, value string) {
@@ -168,6 +170,7 @@ func TestExec_RunsCommandsAgainstANode(t *testing.T) {
 }
 
 func TestChildCommands_StayAtTheParentsSite(t *testing.T) {
+	long.Skip(t)
 	_, root := clitest.StartBootstrapped(t)
 	clitest.Run(t, "", "kv", "put", "shops/home/app/colour", "red")
 	secret := clitest.TokenFrom(t, "acl", "token", "create", "--root=shops/{site}/", "--write-prefix=shops/{site}/", "--sessions", "--site=*", "--token", root).SecretID
@@ -203,6 +206,7 @@ func TestCannotRun_ReportsAMissingInterpreter(t *testing.T) {
 }
 
 func TestExec_NoticesOneEmptyPrefix(t *testing.T) {
+	long.Skip(t)
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "shared/a", "app/b")
 	const flags = "--prefix shared/ --prefix app/ --prefix local/"
 	p := clitest.StartExec(t, flags+" --restart --debounce 1ms", "sh", "-c", `echo "started $A,$B,$C."; sleep 60`)

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/follow"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // laggingSite sends all requests to one node, but fails reads at a revision like a paused edge that
@@ -34,6 +35,7 @@ func (s laggingSite) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 func TestEnvSource_StartsAtTheRevisionOfALaggingPrefix(t *testing.T) {
+	long.Skip(t)
 	_, token := clitest.StartBootstrapped(t)
 	site := laggingSite{strings.TrimPrefix(os.Getenv("HOLDFAST_HTTP_ADDR"), "http://")}
 	c, err := client.New(client.Config{Addresses: []string{"home:1", "edge:1"}, Token: token, RootSite: "shop", HTTP: &http.Client{Transport: site}})

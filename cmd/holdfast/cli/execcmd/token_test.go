@@ -6,9 +6,11 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestExec_PassesTheCurrentTokenToARestartedCommand(t *testing.T) {
+	long.Skip(t)
 	_, admin := clitest.StartBootstrapped(t)
 	file := filepath.Join(t.TempDir(), "token")
 	issue := func() (accessor, secret string) {

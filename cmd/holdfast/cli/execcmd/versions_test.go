@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // startWithHealth runs a program that logs its value of V. It is unhealthy while a file down-VALUE exists.
@@ -31,6 +32,7 @@ func awaitStarts(t *testing.T, work, want string) {
 }
 
 func TestExec_GoesBackToTheLastGoodVariables(t *testing.T) {
+	long.Skip(t)
 	s, work := clitest.StartSite(t)
 	index := s.Put("app/v", "1")
 	p := startWithHealth(t)
@@ -54,6 +56,7 @@ func TestExec_GoesBackToTheLastGoodVariables(t *testing.T) {
 }
 
 func TestExec_KeepsTheLastGoodVariablesAcrossRestarts(t *testing.T) {
+	long.Skip(t)
 	s, work := clitest.StartSite(t)
 	for _, step := range []struct{ value, reason, starts string }{
 		{"1", "", "1"}, {"crash", "status 3", "1 crash 1"}, {"crash", "status 3", "1 crash 1 1"}, {"2", "", "1 crash 1 1 2"},
@@ -79,6 +82,7 @@ func TestExec_ReportsWithoutHooks(t *testing.T) {
 }
 
 func TestExec_TriesAChangeAgainAfterAnOutage(t *testing.T) {
+	long.Skip(t)
 	s, work := clitest.StartSite(t)
 	index := s.Put("app/v", "1")
 	p := startWithHealth(t)
@@ -101,6 +105,7 @@ func TestExec_TriesAChangeAgainAfterAnOutage(t *testing.T) {
 }
 
 func TestExec_SharesSavedVariablesOnlyWithinACluster(t *testing.T) {
+	long.Skip(t)
 	s, work := clitest.StartSite(t)
 	dir := t.TempDir()
 	index := s.Put("app/v", "1")
@@ -125,6 +130,7 @@ func TestExec_ObjectsIfItCannotKeepState(t *testing.T) {
 }
 
 func TestExec_NeverGoesBackToARolledBackVersion(t *testing.T) {
+	long.Skip(t)
 	s, work := clitest.StartSite(t)
 	index := s.Put("app/v", "1")
 	startWithHealth(t)
@@ -136,6 +142,7 @@ func TestExec_NeverGoesBackToARolledBackVersion(t *testing.T) {
 }
 
 func TestExec_AppliesARollbackThatEmptiesALayer(t *testing.T) {
+	long.Skip(t)
 	s, work := clitest.StartSite(t)
 	s.Put("app/v", "1")
 	index := s.Put("own/v", "2")
@@ -146,6 +153,7 @@ func TestExec_AppliesARollbackThatEmptiesALayer(t *testing.T) {
 }
 
 func TestExec_GoesBackIfAHealthyCommandExitsWithStatusZero(t *testing.T) {
+	long.Skip(t)
 	s, work := clitest.StartSite(t)
 	index := s.Put("app/v", "1")
 	startWithHealth(t)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // warningFlag is a writer that records whether it has received a text.
@@ -28,6 +29,7 @@ func (w *warningFlag) Write(p []byte) (int, error) {
 }
 
 func TestKVFiles_Guards(t *testing.T) {
+	long.Skip(t)
 	clitest.StartBootstrapped(t)
 	run := func(line string, more ...string) clitest.Result {
 		return clitest.Run(t, "", append(strings.Fields(line), more...)...)

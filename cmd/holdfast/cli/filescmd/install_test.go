@@ -47,6 +47,7 @@ func describeTree(t *testing.T, dir string) (text string) {
 }
 
 func TestKVPull_FailedHookLeavesTheLastGoodVersion(t *testing.T) {
+	long.Skip(t)
 	s, work := clitest.StartSite(t)
 	for _, key := range []string{"app/v", "app/gone/x", "app/kind"} {
 		s.Put(key, "1")
@@ -82,6 +83,7 @@ func TestKVPull_CheckSeesLocalFilesAndLinks(t *testing.T) {
 }
 
 func TestKVPull_WatchUndoesALateFailureWhileCutOff(t *testing.T) {
+	long.Skip(t)
 	s, work := clitest.StartSite(t)
 	index := s.Put("app/v", "1")
 	p := clitest.StartProcess(t, pullWithHooks(work, "--watch")...)
@@ -101,6 +103,7 @@ func TestKVPull_WatchUndoesALateFailureWhileCutOff(t *testing.T) {
 }
 
 func TestKVPull_OutageBringsNoOldVersionBack(t *testing.T) {
+	long.Skip(t)
 	for flag, versions := range map[string]string{"--revert-within=0": "2,1", "--revert-within=1h": "1,2,1"} {
 		t.Run(versions, func(t *testing.T) {
 			s, work := clitest.StartSite(t)
@@ -117,6 +120,7 @@ func TestKVPull_OutageBringsNoOldVersionBack(t *testing.T) {
 }
 
 func TestKVPull_ResumesAfterAKillWithoutANode(t *testing.T) {
+	long.Skip(t)
 	s, work := clitest.StartSite(t)
 	s.Put("app/v", "1")
 	clitest.Succeed(t, pullWithHooks(work)...)
@@ -132,6 +136,7 @@ func TestKVPull_ResumesAfterAKillWithoutANode(t *testing.T) {
 }
 
 func TestKVRender_LayersPrefixesAndReportsOnEach(t *testing.T) {
+	long.Skip(t)
 	s, work := clitest.StartSite(t)
 	clitest.Run(t, "{a: 1, b: 1, l: [1, 2]}", "kv", "load", "--format=yaml", "-", "base/").WantResult(t, 0)
 	clitest.Run(t, "{b: 2, l: [3]}", "kv", "load", "--format=yaml", "-", "own/").WantResult(t, 0)
@@ -186,6 +191,7 @@ func TestHookFlags_AreRejectedWhereTheyCannotWork(t *testing.T) {
 }
 
 func TestKVPull_TellsABadVersionFromAnOutage(t *testing.T) {
+	long.Skip(t)
 	type run struct {
 		value, down string // down lists the values that fail --health
 		cutOff, ok  bool
@@ -216,6 +222,7 @@ func TestKVPull_TellsABadVersionFromAnOutage(t *testing.T) {
 }
 
 func TestKVPull_UndoesAVersionThatFailsSomeChecks(t *testing.T) {
+	long.Skip(t)
 	s, work := clitest.StartSite(t)
 	index := s.Put("app/v", "1")
 	p := clitest.StartProcess(t, "kv", "pull", "--watch", "app/", work+"/conf", "--health-grace=0", "--health-interval=20ms",
@@ -227,6 +234,7 @@ func TestKVPull_UndoesAVersionThatFailsSomeChecks(t *testing.T) {
 }
 
 func TestKVPull_RefillsAnEmptiedTargetWithTheGoodVersion(t *testing.T) {
+	long.Skip(t)
 	s, work := clitest.StartSite(t)
 	s.Put("app/sub/unchanged", "1")
 	s.Put("app/v", "1")
@@ -254,6 +262,7 @@ func TestKVRender_TellsALostLayerFromAnUnusedOne(t *testing.T) {
 }
 
 func TestKVPull_NeverGoesBackToARolledBackVersion(t *testing.T) {
+	long.Skip(t)
 	s, work := clitest.StartSite(t)
 	s.Put("app/v", "1")
 	clitest.Succeed(t, pullWithHooks(work)...)
@@ -364,6 +373,7 @@ func TestKVPull_NoticesARunWithOnlySomeHooks(t *testing.T) {
 
 func TestKVPull_RepeatsTheFailedCheckOfARollback(t *testing.T) {
 	long.Skip(t) // a watch lists its keys again after 15 s
+	long.LeaveToSoak(t)
 	s, work := clitest.StartSite(t)
 	runUntilCleanup(t, "kv", "pull", "--watch", "app/", work+"/conf", `--check=test ! -e "$WORK/down"`)
 	s.AwaitReport("app/", s.Put("app/v", "1"), "")

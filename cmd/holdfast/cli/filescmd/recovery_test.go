@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestKVPull_GivesAReturningFileItsPermissions(t *testing.T) {
@@ -101,6 +102,7 @@ func TestKVPull_WatchReloadsAVersionThatAnotherCommandWrote(t *testing.T) {
 }
 
 func TestKVPull_NeverGoesBackToAVersionThatBypassedTheHooks(t *testing.T) {
+	long.Skip(t)
 	clitest.NeedExtendedAttributes(t)
 	for _, change := range []string{"kv put app/v 2", "kv put app/x 2", "kv put app/new 2", "kv delete app/x"} {
 		t.Run(change, func(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestLock_RefusesAKeyThatExpires(t *testing.T) {
@@ -56,6 +57,7 @@ func TestLock_NamesAPauseOfLocks(t *testing.T) {
 }
 
 func TestSessionDestroy_WaitsForAQueuedHolderUnlessForced(t *testing.T) {
+	long.Skip(t)
 	l := clitest.NewNode(t)
 	clitest.StartNodeWithKeys(t, l, "a")
 	route := "/v1/lock/k?session="
@@ -85,6 +87,7 @@ func TestSessionDestroy_WaitsForAQueuedHolderUnlessForced(t *testing.T) {
 }
 
 func TestSessionDestroy_ForceEndsOnlyThatSessionsWaits(t *testing.T) {
+	long.Skip(t)
 	l := clitest.NewNode(t)
 	clitest.StartNodeWithKeys(t, l, "a")
 	file := filepath.Join(t.TempDir(), "a.snap")

@@ -7,9 +7,11 @@ import (
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestRecovery_KeepsLocksPausedUntilAnOperatorEndsThePause(t *testing.T) {
+	long.Skip(t)
 	foreign, _ := clitest.NewSnapshotFile(t)
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "a")
 	own := filepath.Join(t.TempDir(), "own.snap")

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/proctree"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // endsStarted names the variable that makes this test binary start processes, write their IDs to a
@@ -54,6 +55,7 @@ func startAndEnd(pids string) error {
 
 // Every process that the locked command has started must exit before the lock is released.
 func TestAwait_StopsOrphansAndStubbornProcesses(t *testing.T) {
+	long.Skip(t)
 	file := filepath.Join(t.TempDir(), "pids")
 	self := exec.Command(os.Args[0])
 	self.Env = append(os.Environ(), endsStarted+"="+file)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/proctree"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // reporter is a program that prints its name, $0, with each signal that it gets. The job reacts to SIGTERM
@@ -40,6 +41,7 @@ func awaitReporter(p *clitest.Process, name string) (pid int, session string) {
 }
 
 func TestRelay_AsksEachProcessToStopOnce(t *testing.T) {
+	long.Skip(t)
 	clitest.StartBootstrapped(t)
 	t.Setenv("REPORTER", reporter)
 	const allTerminated = "daemon:TERM job:TERM worker:TERM"
@@ -102,6 +104,7 @@ func TestRelay_AsksEachProcessToStopOnce(t *testing.T) {
 }
 
 func TestRelay_ForwardsOtherSignalsOnce(t *testing.T) {
+	long.Skip(t)
 	clitest.StartBootstrapped(t)
 	for name, sign := range map[string]int{"process": 1, "process group": -1} {
 		p := clitest.StartExec(t, "--prefix app/ --allow-empty --restart", "sh", "-c", reporter, "server")

@@ -9,9 +9,11 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/proctree"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestWatchdog_KillsTheProcessesOfTheCommand(t *testing.T) {
+	long.Skip(t)
 	clitest.StartBootstrapped(t)
 	const work = `sh -c 'trap "" TERM; echo "$$ started"; exec sleep 600'`
 	for name, args := range map[string][]string{
@@ -37,6 +39,8 @@ func TestWatchdog_KillsTheProcessesOfTheCommand(t *testing.T) {
 }
 
 func TestLock_StopsTheProcessesThatOutliveTheCommand(t *testing.T) {
+	long.Skip(t)
+	long.LeaveToSoak(t)
 	clitest.StartBootstrapped(t)
 	for _, c := range []struct {
 		flag, end string

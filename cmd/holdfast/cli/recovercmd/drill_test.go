@@ -32,6 +32,7 @@ func (d *deployment) testHost() string {
 }
 
 func TestDrill_VerifiesTheBackupAndLeavesNoTrace(t *testing.T) {
+	long.Skip(t)
 	d := deploy(t, "n1")
 	d.await("kv put b 2 --journaled backup")
 	clitest.Succeed(t, "snapshot", "save", d.path("saved.snap"))
@@ -83,6 +84,7 @@ func TestRecover_RefusesToRebuildWhileAnIdleClusterWritesTheBackup(t *testing.T)
 
 func TestReclaim_UndoesAnUnwantedRebuild(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	voters := []string{"n1", "n2", "n3"}
 	d := deploy(t, voters...)
 	if r := d.recover(0, "--reclaim"); !r.Done {

@@ -178,6 +178,7 @@ func TestRecover_PromotesALearnerThatHasOnlyAJoinToken(t *testing.T) {
 
 func TestRecover_RebuildsWithOnlyAVotersFiles(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	d := deploy(t, "n1", "n2", "n3")
 	d.stop["n1"]()
 	d.await("backup off --yes --allow weaken-backup")

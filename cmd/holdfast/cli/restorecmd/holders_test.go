@@ -42,6 +42,7 @@ func savedState(t *testing.T, l *clitest.Node) (revision uint64, pause command.L
 
 func TestRestore_ProtectsHoldersFromEverySourceInEveryTarget(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	for _, source := range []string{"snapshot", "newest", "newest after a restore", "earlier", "output", "output of output"} {
 		t.Run(source, func(t *testing.T) {
 			old := clitest.NewNode(t)

@@ -137,6 +137,7 @@ func TestRestore_DoesNotRepeatAPauseThatTheClusterHasEnded(t *testing.T) {
 }
 
 func TestJournalRecover_ContinuesFromAJournalWithLaterWrites(t *testing.T) {
+	long.Skip(t)
 	l, vault, off := clitest.NewNode(t), t.TempDir(), t.TempDir()
 	clitest.StartNodeWithKeys(t, l, "k", "two/a")
 	s := clitest.NewKeyStager(t, l.Config.HTTP)

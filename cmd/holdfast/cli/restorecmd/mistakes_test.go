@@ -8,11 +8,13 @@ import (
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/agent"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/store"
 	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
 func TestRestore_ObjectsToTheDataOfAnotherCluster(t *testing.T) {
+	long.Skip(t)
 	dir := t.TempDir()
 	file, backup := filepath.Join(dir, "staging.snap"), filepath.Join(dir, "backup")
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a", "new/a")

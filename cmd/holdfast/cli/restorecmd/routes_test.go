@@ -63,6 +63,7 @@ func TestRestore_PausesLostLocksOnEveryRoute(t *testing.T) {
 }
 
 func TestRestorePrefix_PausesOnlyTheLocksThatAnotherClusterHeld(t *testing.T) {
+	long.Skip(t)
 	l, file := clitest.NewNode(t), filepath.Join(t.TempDir(), "file")
 	clitest.StartNodeWithKeys(t, l, "k", "l/a")
 	s := clitest.NewKeyStager(t, l.Config.HTTP)

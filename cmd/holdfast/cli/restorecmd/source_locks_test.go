@@ -47,6 +47,7 @@ func wantPauseOnEveryRoute(t *testing.T, source string) {
 
 func TestRestore_RemembersALostEnd(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	for _, corruption := range []string{"corrupt", "purged", "missing", "no manifest"} {
 		t.Run(corruption, func(t *testing.T) {
 			old, backup := clitest.NewNode(t), t.TempDir()
@@ -109,6 +110,7 @@ func TestRestore_ContinuesARunningPause(t *testing.T) {
 }
 
 func TestRestore_NamesTheJournalsThatMayHaveLaterWrites(t *testing.T) {
+	long.Skip(t)
 	old, backup := clitest.NewNode(t), t.TempDir()
 	clitest.StartNodeWithKeys(t, old, "a", "l/k", "m/k")
 	clitest.Succeed(t, "backup", "set", "--to", backup)

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // loseWrites rolls a new node back over the given writes, and returns the directory of a journal that has them.
@@ -25,6 +26,7 @@ func loseWrites(t *testing.T, writes func()) (s clitest.KeyStager, dir string) {
 }
 
 func TestJournalRecover_RejectsLostWritesThatIncludeARestore(t *testing.T) {
+	long.Skip(t)
 	s, dir := loseWrites(t, func() {
 		file := filepath.Join(t.TempDir(), "file")
 		clitest.Succeed(t, "snapshot", "save", file)
@@ -62,6 +64,7 @@ func TestJournalRecover_FollowsLostWritesAcrossAJumpOnce(t *testing.T) {
 }
 
 func TestRestore_ObjectsToARebuildWithoutUnrecoveredWrites(t *testing.T) {
+	long.Skip(t)
 	_, dir := loseWrites(t, func() { clitest.Succeed(t, "kv", "put", "lost", "1") })
 	rebuild := []string{"restore", "--from", dir, "--data-dir", t.TempDir(), "--node", "n1", "--site", "home"}
 	clitest.WantOnStderr(t, 1, "not recovered", rebuild...)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 func TestSitesSet_RejectsNewPrefixesThatMisuseThePlaceholder(t *testing.T) {
@@ -83,6 +84,7 @@ func TestCLI_FailsOverOnlyToTheSiteOfItsRoot(t *testing.T) {
 }
 
 func TestBench_UsesTheRootOfOneSite(t *testing.T) {
+	long.Skip(t)
 	clitest.StartBootstrapped(t)
 	secret := clitest.TokenFrom(t, "acl", "token", "create", "--root", "shops/{site}/", "--write-prefix", "shops/{site}/", "--site=*").SecretID
 	run := func(flags ...string) clitest.Result {

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -382,6 +383,7 @@ func TestProcessAt_FindsListener(t *testing.T) {
 }
 
 func TestRun_Interrupted(t *testing.T) {
+	long.Skip(t)
 	var once sync.Once
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
