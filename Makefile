@@ -59,7 +59,7 @@ include cluster-tests/tests.mk
 
 .PHONY: docs
 docs: monitoring ## regenerate the reference pages, and check all links
-	UPDATE_DOCS=1 go test -count 1 -run '^TestReference_' ./http ./cmd/holdfast/agent ./cmd/holdfast/cli/...
+	UPDATE_DOCS=1 $(ONE_BINARY) $(NO_DWARF) $(UNIT) -- -test.run '^TestReference_'
 	go test -count 1 ./docs
 
 # The peers' clients import the root module, so their go.mod is out of date whenever a library is updated there. They are
@@ -70,14 +70,16 @@ bin/peers/clients.mod: go.mod go.sum cluster-tests/peers/clients/go.mod cluster-
 	@sort -u $(filter %.sum,$^) >$(@:.mod=.sum)
 	@cp cluster-tests/peers/clients/go.mod $@
 
+# The linters compile each package with its tests only to get its types, so the code need not be optimized.
+TYPES_ONLY := GOFLAGS="$$GOFLAGS '-gcflags=github.com/holdfast-db/...=-N -l -dwarf=false'"
 lint: export GOGC := 400
 lint: bin/peers/clients.mod ## run gofmt, go vet and staticcheck
 	@unformatted=$$(gofmt -l .); \
 	if [ -n "$$unformatted" ]; then echo "gofmt wants to change:"; echo "$$unformatted"; exit 1; fi
-	go vet ./...
+	$(TYPES_ONLY) go vet ./...
 	go vet -C cluster-tests/page .
 	go vet $(PEER_CLIENTS) ./...
-	go run $(STATICCHECK) ./...
+	$(TYPES_ONLY) go run $(STATICCHECK) ./...
 
 .PHONY: vulncheck
 vulncheck: ## look for known vulnerabilities in the dependencies (needs the Go vulnerability database)

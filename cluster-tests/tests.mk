@@ -1,19 +1,23 @@
 # Targets that run tests. The Makefile includes this file, and .ci/run arranges the targets in stages.
 
-.PHONY: test soak compat-test sim-test sim replay replay-test model-check cluster-test compose-test page-test page-test-all pictures partition-test jepsen race race-units race-sim race-clusters race-quick fuzz
+.PHONY: test soak compat-test sim-test sim-planted-test sim replay replay-test model-check cluster-test compose-test page-test page-test-all pictures partition-test jepsen race race-units race-sim race-clusters race-quick fuzz
 
 # Tests sync thousands of small files, which is slow on a busy disk. So they use /dev/shm if it has 4 GB free,
 # unless TMPDIR is set.
 IN_MEMORY := $(shell awk '$$2 == "/dev/shm" && $$4 !~ /noexec/ { print $$2 }' /proc/mounts 2>/dev/null | tail -n 1)
 IN_MEMORY := $(if $(IN_MEMORY),$(shell df -Pk $(IN_MEMORY) | awk 'NR == 2 && $$4 > 4000000 { print $$6 }'))
-test sim-test sim cluster-test page-test page-test-all pictures race race-units race-sim race-clusters race-quick fuzz: export TMPDIR := $(or $(TMPDIR),$(IN_MEMORY),/tmp)
+test sim-test sim-planted-test sim cluster-test page-test page-test-all pictures race race-units race-sim race-clusters race-quick fuzz: export TMPDIR := $(or $(TMPDIR),$(IN_MEMORY),/tmp)
 
-# .ci/run sets GO_TEST and RUN_TEST_BINARY to keep the results. vet is off because lint runs it.
-GO_TEST ?= go test
-TEST     = $(GO_TEST) -vet=off -count 1 -timeout $(if $(HOLDFAST_SOAK),1h,40m)
+# .ci/run sets GO_TEST, ONE_BINARY and RUN_TEST_BINARY to keep the results. vet is off because lint runs it.
+GO_TEST    ?= go test
+ONE_BINARY ?= go run ./cluster-tests/onebinary
+TIMEOUT     = -test.timeout $(if $(HOLDFAST_SOAK),1h,40m)
+TEST        = $(GO_TEST) -vet=off -count 1 $(TIMEOUT)
+# No other build shares the packages that onebinary has merged with their tests.
+NO_DWARF    = -gcflags github.com/holdfast-db/...=-dwarf=false
 # The soak sets HOLDFAST_PART, and runs only the tests of that part.
 IN_PART  = $(if $(HOLDFAST_PART),$$($(CURDIR)/.ci/part $(HOLDFAST_PART)),.*)
-PART     = $(if $(HOLDFAST_PART),-run "^($(IN_PART))\$$")
+PART     = $(if $(HOLDFAST_PART),-test.run "^($(IN_PART))\$$")
 
 # Many tests mostly wait, so more of them run at once than there are CPUs.
 CPUS    := $(shell getconf _NPROCESSORS_ONLN)
@@ -26,8 +30,8 @@ CLUSTERS   = $$($(LIST_TESTS) ./cluster-tests/... | awk '/cluster-tests\/harness
 UNIT       = $$($(LIST_TESTS) ./feature/edges/edge ./feature/recovery ./feature/backup ./feature/security ./feature/copying ./store ./node ./cmd/holdfast/cli/... ./transport ./... | awk '!/cluster-tests\/(harness|sim|compat)[] ]/ { print $$1 }')
 
 test: ## run the quick tests; LONG=1 runs all unit tests
-	$(LESS_GC) $(TEST) $(if $(LONG),,-short) -p $(WAITERS) $(PART) $(UNIT)
-	$(if $(LONG),,$(LESS_GC) $(TEST) -short -run '^TestSim$$' ./cluster-tests/sim)
+	unit=$(UNIT); \
+	$(LESS_GC) $(ONE_BINARY) -p $(WAITERS) $(NO_DWARF) $(if $(LONG),,'./cluster-tests/sim=^TestSim$$') $$unit -- $(TIMEOUT) $(if $(LONG),,-test.short) $(PART)
 
 soak: ## run a seventh of what is too long for CI, with a new seed; HOURS=n lengthens it, and STAGES selects some stages
 	HOURS=$(HOURS) .ci/run --soak $(STAGES)
@@ -35,9 +39,11 @@ soak: ## run a seventh of what is too long for CI, with a new seed; HOURS=n leng
 compat-test: ## compare the Go packages, routes, flags, error codes and metrics with the releases
 	$(LESS_GC) $(TEST) ./cluster-tests/compat
 
-sim-test: ## run simulated clusters under faults, and search them for planted bugs
+sim-test: ## run simulated clusters under faults
 	$(LESS_GC) $(TEST) $(PART) ./cluster-tests/sim
-	$(if $(HOLDFAST_PART),,$(LESS_GC) $(TEST) -overlay "$$(go run ./cluster-tests/plant)" -tags $(GO_TAGS),planted -run TestPlanted ./cluster-tests/sim)
+
+sim-planted-test: ## check that simulated clusters find the planted bugs
+	$(LESS_GC) $(TEST) -overlay "$$(go run ./cluster-tests/plant)" -tags $(GO_TAGS),planted -run TestPlanted ./cluster-tests/sim
 
 sim: ## run SEEDS (1,000) longer simulations, starting at HOLDFAST_SEED or else at a new seed
 	HOLDFAST_SEED=$(or $(HOLDFAST_SEED),$(shell date +%s)) $(LESS_GC) $(TEST) -timeout 24h -run '^TestSim' ./cluster-tests/sim -seeds $(or $(SEEDS),1000) -length 60s
@@ -54,7 +60,7 @@ replay-test: ## check that SEEDS simulations are identical twice, and that a pla
 model-check: ## verify the models of site promotion, freshness proofs and the lock queue (needs spin and gcc)
 	$(TEST) ./cluster-tests/models -spin
 
-cluster-test: bin/peers/etcd ## run clusters of real processes under faults, with the alerts and a real etcd
+cluster-test: $(if $(HOLDFAST_CI),,bin/peers/etcd) ## run clusters of real processes under faults, with the alerts and a real etcd
 	$(TEST) -p 3 -parallel $(CPUS) $(PART) $(CLUSTERS)
 
 include cluster-tests/applications/applications.mk cluster-tests/ceph/ceph.mk cluster-tests/consulapi/consulapi.mk
@@ -95,7 +101,8 @@ jepsen: image-context ## run every workload under every fault on real processes 
 
 # Each package gets one CPU. The race detector looks for missing synchronization, and does not need two accesses
 # to be simultaneous. It is faster with a small heap, so only the compiler gets LESS_GC.
-RACE = CGO_ENABLED=1 $(LESS_GC) $(TEST) -exec 'env GOGC=100 GORACE=atexit_sleep_ms=0' -race -cpu 1 -parallel 2
+RACE_ENV = GOGC=100 GORACE=atexit_sleep_ms=0
+RACE     = CGO_ENABLED=1 $(LESS_GC) $(TEST) -exec 'env $(RACE_ENV)' -race -cpu 1 -parallel 2
 
 PART_OR_LONG = $(or $(PART),-timeout 4h)
 
@@ -111,11 +118,11 @@ race-sim:
 race-clusters: bin/peers/etcd
 	CGO_ENABLED=1 HOLDFAST_SOAK= $(TEST) -race -short -p 1 $(PART_OR_LONG) $(CLUSTERS)
 
-# A package is concurrent if its code starts a goroutine or imports a package for synchronization.
-CONCURRENT = $$(git grep -lE '^\s*go [a-zA-Z]|"(golang.org/x/)?sync(/[a-z]+)?"' -- '*.go' ':!*_test.go' ':!cluster-tests' ':!deploy' | sed 's|^|./|; s|/[^/]*$$||' | sort -u)
-race-quick: ## run the quick tests of all concurrent packages with the race detector
-	concurrent=$(CONCURRENT); \
-	$(RACE) -short -gcflags 'all=-d=checkptr=0 -dwarf=false' -p $(WAITERS) ./feature/edges/edge ./feature/recovery ./feature/security ./store ./node $$concurrent
+# These concurrent packages need none of the features, which would take most of the time to compile. The soak tests all packages.
+CONCURRENT = ./store/... ./transport ./client ./readreplica ./node/groupcommit ./node/internal/asynclog ./internal/httpwire/... ./internal/util/...
+race-quick: ## run the quick tests of the store, the transport and the client with the race detector
+	CGO_ENABLED=1 $(LESS_GC) $(ONE_BINARY) -race -gcflags 'all=-d=checkptr=0 -dwarf=false' -env '$(RACE_ENV)' -p $(WAITERS) $(CONCURRENT) \
+		-- $(TIMEOUT) -test.short -test.cpu 1 -test.parallel 2
 
 # By default, Go spends up to a minute on minimizing each new input, which leaves no time to try others.
 FUZZ_TIME ?= 1m

@@ -49,7 +49,7 @@ arm64-test: ## run the arm64 binary as an edge of an amd64 voter; needs qemu-use
 monitoring: ## regenerate the alert rules, dashboards and runbook from deploy/monitoring/source.yaml
 	go run ./deploy/monitoring
 
-examples-test: build bin/tools/consul-template ## run the EXAMPLES, or else all whose third-party program is installed
+examples-test: build $(if $(HOLDFAST_CI),,bin/tools/consul-template) ## run the EXAMPLES, or else all whose third-party program is installed
 	examples/test $(EXAMPLES)
 
 bin/tools/release: $(wildcard deploy/tools/release/*)

@@ -20,7 +20,7 @@ jobs:
     steps:
       - uses: actions/checkout@v6
         with:
-          fetch-depth: 0 # the upgrade tests build earlier releases from the history
+          fetch-depth: 0 # the upgrade tests build the last release from the history
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:

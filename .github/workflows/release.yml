@@ -35,9 +35,26 @@ jobs:
     needs: build # a wrong tag fails at once, instead of after the checks
     uses: ./.github/workflows/ci.yml
 
+  # CI leaves the tests of the published files to the soak.
+  packages:
+    needs: build
+    runs-on: ubuntu-24.04
+    timeout-minutes: 40
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.27"
+          check-latest: true
+      - run: |
+          sudo git config --system --add safe.directory "$GITHUB_WORKSPACE"
+          sudo env "PATH=$PATH" .ci/run --soak packages chart arm64
+
   # Only this job can sign and publish. It runs neither the tests nor the code of any Go module.
   publish:
-    needs: [build, checks]
+    needs: [build, checks, packages]
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     permissions:

@@ -33,7 +33,7 @@ jobs:
         timeout-minutes: 180
         run: |
           sudo git config --system --add safe.directory "$GITHUB_WORKSPACE"
-          sudo env "PATH=$PATH" "HOLDFAST_SEED=$SEED" EXAMPLES="terraform vault" make soak
+          sudo env "PATH=$PATH" "HOLDFAST_SEED=$SEED" EXAMPLES="consul-template terraform testing vault" make soak
         env:
           SEED: ${{ inputs.seed }}
       - name: Collect the logs and histories
