@@ -260,38 +260,13 @@ func (c *Client) AuthorizeCopy(ctx context.Context, from, to string, keys ...str
 	return callJSON[[]Decision](ctx, c, request{method: http.MethodPost, path: "/v1/internal/acl/authorize", contentType: "application/json"}, asked)
 }
 
-// ACLCheck says how a node treats a change of ACLs that probably grants more than intended. By default it
-// applies the change and logs a warning.
-type ACLCheck string
-
-const (
-	// ACLCheckStrict rejects such a change with the error code "unconfirmed".
-	ACLCheckStrict ACLCheck = "strict"
-	// ACLCheckNone accepts every valid change without a warning.
-	ACLCheckNone ACLCheck = "force"
-)
-
-type aclCheckKey struct{}
-
-// WithACLCheck returns a context that applies check to changes of tokens, policies, roles and binding rules.
-func WithACLCheck(ctx context.Context, check ACLCheck) context.Context {
-	return context.WithValue(ctx, aclCheckKey{}, check)
-}
-
-func withACLCheck(ctx context.Context, r request) request {
-	if check, _ := ctx.Value(aclCheckKey{}).(ACLCheck); check != "" {
-		r.query.Set(string(check), "true")
-	}
-	return r
-}
-
 func (c *Client) deleteACL(ctx context.Context, path string) (Meta, error) {
-	return c.doMeta(ctx, withACLCheck(ctx, request{method: http.MethodDelete, path: path, write: true}), new(bool))
+	return c.doMeta(ctx, request{method: http.MethodDelete, path: path, write: true}, new(bool))
 }
 
 // writeACL stores a token, policy or role. A nonzero modifyIndex makes the write conditional.
 func writeACL[T any](ctx context.Context, c *Client, path string, v T, modifyIndex uint64) (T, Meta, error) {
-	r := withACLCheck(ctx, putRequest(path, ""))
+	r := putRequest(path, "")
 	r.query.SetNonZero("cas", modifyIndex)
 	stored, meta, err := callJSON[T](ctx, c, r, v)
 	if hasCode(err, "changed") {

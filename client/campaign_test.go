@@ -30,7 +30,7 @@ func TestCampaign_ReleasesALockWonAsItIsCanceled(t *testing.T) {
 		w.Header().Set("X-Consul-Index", "1")
 		switch {
 		case r.Method == http.MethodPost:
-			refuseLikeAnOlderNode(w)
+			refuseLikeAFullStore(w)
 		case r.URL.Path == "/v1/session/create":
 			_, _ = io.WriteString(w, `{"ID":"s"}`)
 		case r.URL.Path == "/v1/lock/k":

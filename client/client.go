@@ -134,8 +134,6 @@ type Client struct {
 	rebuilt  rebuildCheck
 	seen     revisionTracker
 	rootSite rootSite
-	// followed has as its keys the addresses whose responses a tracker has used.
-	followed sync.Map
 	cluster  followedCluster
 	watches  watchGroups
 	// endpoints maps a serverID to its *endpoint.
@@ -255,7 +253,7 @@ type Meta struct {
 	// Touched is set by [Client.History]. It is the revision of a write that
 	// history does not show: a renewal of the key, or a delete that has probably covered it while it did not exist.
 	Touched uint64
-	// ReportsTouched is false if the node cannot know Touched, because it is an edge or a member has not been upgraded.
+	// ReportsTouched is false if the node cannot know Touched, because it is an edge.
 	ReportsTouched bool
 	// Node and Site are the name and the site of the responding node.
 	Node, Site string
@@ -317,7 +315,7 @@ type Meta struct {
 	cluster   string // the cluster's ID, if the response states it
 	rules     string // identifies the ACL rules that have filtered a listing or a list of changes
 	history   uint64 // the number of times that the node has replaced its history
-	// statesHistory is not set for the listings of earlier releases, which lack rules and history.
+	// statesHistory is set for every listing of a node from command.MinProtocol on.
 	statesHistory bool
 
 	nth          int  // with Address, the serverID

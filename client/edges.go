@@ -33,7 +33,7 @@ func (c *Client) Edges(ctx context.Context, f EdgeFilter) (command.Edges, Meta, 
 // EdgeStatus asks the edge with the given name for its own status. Any voter or learner can handle
 // the request, which travels on the link that the edge has opened. The error is
 // [ErrUnknownEdge] if there is no such edge, [ErrEdgeUnreachable] if it is not connected or
-// does not respond, and [ErrEdgeTooOld] if it or its relay runs an older version.
+// does not respond.
 func (c *Client) EdgeStatus(ctx context.Context, name string) (command.EdgeStatus, Meta, error) {
 	return inspectEdge[command.EdgeStatus](ctx, c, name, "status", func(*request) {})
 }

@@ -77,7 +77,13 @@ func (e *Error) fromProxy() bool {
 	return e.Code == "" && e.Status >= http.StatusInternalServerError && e.Status != http.StatusNotImplemented
 }
 
-// throttled reports whether a proxy or an older node responded with 429 or 408 and no error code.
+// hintTooOld is the remedy for a node that lacks something which all nodes have from command.MinProtocol on.
+const hintTooOld = "the node is too old for this client; upgrade it, or use another node"
+
+// lacksRoute reports whether a node does not know the request's path or method.
+func (e *Error) lacksRoute() bool { return e.Code == "unknown_path" || e.Code == "method_not_allowed" }
+
+// throttled reports whether a proxy responded with 429 or 408 and no error code.
 func (e *Error) throttled() bool {
 	return e.Code == "" && (e.Status == http.StatusTooManyRequests || e.Status == http.StatusRequestTimeout)
 }
@@ -224,14 +230,13 @@ func readError(s server, res *http.Response) error {
 		local:    wire.Local || res.StatusCode == http.StatusMisdirectedRequest,
 	}
 	e.Reason = wire.Reason
-	if e.Reason == "" {
-		e.Reason = command.ReleasedReason(e.Code, e.Message)
-	}
 	if known, ok := e.sentinel.(*command.Error); ok && e.Reason != "" {
 		e.sentinel = known.Because(e.Reason) // for command.ReasonOf
 	}
 
 	switch {
+	case e.lacksRoute():
+		e.Hint = hintTooOld
 	case res.StatusCode == http.StatusNotFound && meta.Index > 0:
 		e.notFound = &meta
 	case e.Code == command.ErrAwaitTimeout.Code:

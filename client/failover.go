@@ -206,6 +206,5 @@ func (c *Client) isStrangersRefusal(err error) bool {
 		return false
 	}
 	served, _ := c.cluster.state(e.Address)
-	_, followed := c.followed.Load(e.Address) // Older nodes do not state their cluster.
-	return (!served && !followed) || e.Reason == command.ReasonOtherSite
+	return !served || e.Reason == command.ReasonOtherSite
 }

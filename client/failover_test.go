@@ -30,7 +30,7 @@ var codesByMeaning = map[string]string{
 		plan_changed invalid_archive broken_journal unknown_journal not_journaled no_moment invalid_command answer_too_large not_answered
 		data_full quota_exceeded disk_full mirrored invalid_job job_not_found remote_failed not_found compacted not_learner not_stored name_in_use not_home
 		bad_request too_large reply_too_large unknown_path unknown_site method_not_allowed no_datacenter acl_disabled changed unconfirmed
-		not_a_number out_of_bounds no_ttl key_exists key_locked await_timeout lock_unconfirmed contended issuer_unavailable unknown_edge edge_unreachable edge_too_old
+		not_a_number out_of_bounds no_ttl key_exists key_locked await_timeout lock_unconfirmed contended issuer_unavailable unknown_edge edge_unreachable
 		schema_violation invalid_rollout rollout_not_found rollout_conflict`,
 }
 
@@ -151,9 +151,9 @@ func TestFailover_FollowsTheMeaningOfTheResponse(t *testing.T) {
 
 func TestFailover_TreatsADryRunAsARead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, asked := twoNodes(t, reject(500, "internal", "no"), func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"Enforced":true}`) })
+		c, asked := twoNodes(t, reject(500, "internal", "no"), func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"Unchecked":"b"}`) })
 		plan, err := DryRun(t.Context(), func(ctx context.Context) error { _, err := c.delete(ctx, "/v1/kv/k"); return err })
-		if err != nil || !plan.Enforced || *asked != "ab" {
+		if err != nil || plan.Unchecked != "b" || *asked != "ab" {
 			t.Errorf("got %+v, %v after asking %s", plan, err, *asked)
 		}
 	})

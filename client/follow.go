@@ -194,8 +194,14 @@ func (f *listTracker) next(ctx context.Context, opts ...ReadOption) (*Listing, e
 	}
 
 	l, err := f.readFresh(ctx, opts, func(opts []ReadOption) ([]command.Record, Meta, error) { return f.c.List(ctx, f.prefix, opts...) })
-	if err != nil || f.selects || !l.Meta.statesHistory {
+	switch {
+	case err != nil || f.selects:
 		return l, err
+	case !l.Meta.statesHistory: // the replica would miss a replaced history
+		return nil, &Error{
+			Address: l.Meta.Address, Status: http.StatusBadRequest, Code: command.ErrCommandLevel.Code, sentinel: command.ErrCommandLevel,
+			Message: "the node does not state its history with a listing", Hint: hintTooOld,
+		}
 	}
 	r := &prefixReplica{revision: l.Meta.Applied, cluster: l.Meta.cluster, rules: l.Meta.rules, last: l.Meta}
 	for _, record := range l.Records {
@@ -208,7 +214,7 @@ func (f *listTracker) next(ctx context.Context, opts ...ReadOption) (*Listing, e
 // catchUp reports whether it has brought the replica to the state that m describes, with at most one list of changes.
 func (f *listTracker) catchUp(ctx context.Context, m Meta) bool {
 	r := f.replica
-	if !m.statesHistory || !r.continuesWith(m) || m.Applied < r.revision || m.Filtered != f.listed.Filtered {
+	if !r.continuesWith(m) || m.Applied < r.revision || m.Filtered != f.listed.Filtered {
 		return false
 	}
 	if m.Index == f.listed.Index {

@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/tlsfiles"
 )
 
@@ -22,7 +21,7 @@ import (
 // last argument briefly describes the response.
 func foreignError(s server, res *http.Response, what string) error {
 	e := &Error{
-		Address: s.address, Status: res.StatusCode, foreign: true, Reason: command.ReleasedReason("", what),
+		Address: s.address, Status: res.StatusCode, foreign: true,
 		Message: "not a Holdfast node: it responded with " + res.Status,
 		Hint:    "use the address of a node's client port",
 	}

@@ -50,7 +50,7 @@ func (n *idleNodes) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err := r.Context().Err(); err != nil {
 		return nil, err
 	}
-	for field, value := range map[string]string{"X-Holdfast-Node": name, "X-Holdfast-Staleness": "0", "X-Consul-Index": "1", "X-Holdfast-Applied": "1"} {
+	for field, value := range map[string]string{"X-Holdfast-Node": name, "X-Holdfast-Staleness": "0", "X-Consul-Index": "1", "X-Holdfast-Applied": "1", "X-Holdfast-History": "0"} {
 		w.Header().Set(field, value)
 	}
 	if name == "stale" {

@@ -132,8 +132,6 @@ func (c *Client) AcknowledgeLosses(ctx context.Context, name string) ([]command.
 // for up to one second, and returns early if a write is waiting for a revision that the journal
 // does not have yet.
 func (c *Client) AckJournal(ctx context.Context, name string, ack command.JournalAck) (wanted uint64, err error) {
-	ack.Hung = false // released nodes reject the field
-
 	r := request{method: http.MethodPut, path: journalStatePath + name} // safe to repeat, so not marked as a write
 	res, _, err := callJSON[struct{ Wanted uint64 }](ctx, c, r, ack)
 	return res.Wanted, err

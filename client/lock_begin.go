@@ -17,8 +17,8 @@ const sessionGrace = time.Second
 // begin creates the lock's session, and returns when its TTL began. It tries to acquire the lock in the same request,
 // and sets l.Fence if it has. After an error, the caller has no session to destroy.
 //
-// If the cluster refuses that request, begin only creates a session. That works while a member or an edge is
-// too old for the request, and lets the session wait through a pause of locks or a full store.
+// If the cluster refuses that request, begin only creates a session. That lets the session wait through a pause of
+// locks or a full store.
 func (l *Lock) begin(ctx context.Context, f *tracker, o LockOptions) (renewed time.Time, err error) {
 	s := Session{Name: o.Name, TTL: o.TTL.String(), LockDelay: (*Duration)(o.LockDelay), Behavior: command.BehaviorRelease}
 	l.Session, renewed = l.c.sessionIDs.Next(), time.Now()
@@ -26,6 +26,7 @@ func (l *Lock) begin(ctx context.Context, f *tracker, o LockOptions) (renewed ti
 
 	exists := err == nil
 	_, unreachable := errors.AsType[*UnreachableError](err)
+	refusal, refused := errors.AsType[*Error](err)
 	switch {
 	case exists && !held && o.Try:
 		_ = l.abandon() // If this fails, the session expires after its TTL.
@@ -39,7 +40,9 @@ func (l *Lock) begin(ctx context.Context, f *tracker, o LockOptions) (renewed ti
 		if exists, err = l.settleCreation(ctx, f, renewed.Add(o.TTL)); err != nil {
 			l.abandonWithinGrace()
 		}
-	case !unreachable && !errors.Is(err, command.ErrNoLeader): // A second request would only double the wait.
+	case unreachable, errors.Is(err, command.ErrNoLeader): // A second request would only double the wait.
+	case refused && refusal.lacksRoute():
+	default:
 		err = nil
 	}
 	if !exists && err == nil {

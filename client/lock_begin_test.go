@@ -16,12 +16,12 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-const olderNodeRefusal = `{"error":"method_not_allowed","message":"Method not allowed"}`
+const fullStoreRefusal = `{"error":"data_full","message":"the store is full"}`
 
-// refuseLikeAnOlderNode responds to the first request of a lock so that the client lets the server choose the session's ID.
-func refuseLikeAnOlderNode(w http.ResponseWriter) {
-	w.WriteHeader(http.StatusMethodNotAllowed)
-	_, _ = io.WriteString(w, olderNodeRefusal)
+// refuseLikeAFullStore responds to the first request of a lock so that the client lets the server choose the session's ID.
+func refuseLikeAFullStore(w http.ResponseWriter) {
+	w.WriteHeader(http.StatusInsufficientStorage)
+	_, _ = io.WriteString(w, fullStoreRefusal)
 }
 
 // noteSent tells the client that a server may have received r, as a real transport does.
@@ -44,7 +44,7 @@ func TestLock_ContinuesAfterEachOutcomeOfItsFirstRequest(t *testing.T) {
 		"held, with Try":   {try: true, script: "POST=false DELETE=false", want: ErrLockHeld},
 		"late response":    {script: "POST=late renew=[{}] PUT=true"},
 		"canceled":         {script: "POST=cancel DELETE=true", want: context.Canceled},
-		"older node":       {script: "POST=405:method_not_allowed " + created + " PUT=true"},
+		"full store":       {script: "POST=507:data_full " + created + " PUT=true"},
 		"paused":           {script: "POST=503:busy " + created + " PUT=503:busy PUT=true"},
 		"denied":           {script: "POST=403:forbidden create=403:forbidden", want: command.ErrForbidden},
 		"no leader":        {script: "POST=500:no_leader", want: command.ErrNoLeader},

@@ -26,7 +26,7 @@ func TestLock_DestroysASessionThatIsCreatedAfterItsContextHasEnded(t *testing.T)
 						destroyed = true
 						io.WriteString(w, "false")
 					case r.Method == http.MethodPost:
-						refuseLikeAnOlderNode(w)
+						refuseLikeAFullStore(w)
 					case r.URL.Path == "/v1/kv/k": // the check of the node's cluster
 						io.WriteString(w, "[]")
 					case r.URL.Path != "/v1/session/create" && r.URL.Path != "/healthz":

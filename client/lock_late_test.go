@@ -20,7 +20,7 @@ func scriptedLocks(t *testing.T, respond func(session string) string) *Client {
 		w, body := httptest.NewRecorder(), ""
 		w.Header().Set("X-Consul-Index", "1")
 		if r.Method == http.MethodPost {
-			refuseLikeAnOlderNode(w)
+			refuseLikeAFullStore(w)
 			return w.Result(), nil
 		} else if r.URL.Path == "/v1/session/create" {
 			sessions++

@@ -22,7 +22,7 @@ func TestLock_WaitsWithANewSessionAfterItsRenewalsHaveLapsed(t *testing.T) {
 			w.Header().Set("X-Consul-Index", "1")
 			switch {
 			case r.Method == http.MethodPost:
-				refuseLikeAnOlderNode(w)
+				refuseLikeAFullStore(w)
 			case r.URL.Path == "/v1/session/create":
 				fmt.Fprintf(w, `{"ID":"s%d"}`, sessions.Add(1))
 			case strings.HasPrefix(r.URL.Path, "/v1/session/renew/"):
@@ -60,7 +60,7 @@ func TestLock_KeepsWaitingThroughAnOutageThatOutlastsItsSession(t *testing.T) {
 				w.WriteHeader(http.StatusServiceUnavailable)
 				io.WriteString(w, `{"error":"no_leader","message":"No cluster leader"}`)
 			case r.Method == http.MethodPost:
-				refuseLikeAnOlderNode(w)
+				refuseLikeAFullStore(w)
 			case r.URL.Path == "/v1/session/create":
 				io.WriteString(w, `{"ID":"s"}`)
 			case elapsed == 0:

@@ -2,8 +2,6 @@ package client
 
 import (
 	"context"
-	"errors"
-	"net/http"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -38,12 +36,7 @@ func (c *Client) JoinTokens(ctx context.Context) ([]command.JoinTokenRecord, Met
 
 // RecordJoinToken registers a join token, and revokes it if t.Revoked is set.
 func (c *Client) RecordJoinToken(ctx context.Context, t command.JoinTokenRecord) (Meta, error) {
-	_, meta, err := callJSON[bool](ctx, c, putRequest(joinTokensPath, ""), t)
-	if e, ok := errors.AsType[*Error](err); ok && e.Status == http.StatusBadRequest && t.Authority != "" {
-		t.Authority = "" // Some releases of protocol version 10 reject the field.
-		return c.RecordJoinToken(ctx, t)
-	}
-	return meta, err
+	return withoutValue(callJSON[bool](ctx, c, putRequest(joinTokensPath, ""), t))
 }
 
 // RevokeJoinToken revokes a token that [Client.JoinTokens] lists. Nodes that have already joined

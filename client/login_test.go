@@ -41,7 +41,7 @@ func (n *loginNode) RoundTrip(r *http.Request) (*http.Response, error) {
 	w.Header().Set("Content-Type", "application/json")
 	if left <= wait {
 		w.WriteHeader(http.StatusForbidden)
-		fmt.Fprint(w, `{"error": "forbidden", "message": "ACL not found"}`)
+		fmt.Fprint(w, `{"error": "forbidden", "message": "ACL not found", "reason": "unknown_token"}`)
 	} else {
 		fmt.Fprint(w, "[]")
 	}

@@ -188,19 +188,6 @@ func (c *Client) RequireTLS(ctx context.Context, required bool) (Meta, error) {
 	return c.doMeta(ctx, r, new(bool))
 }
 
-// Safeguards returns how the cluster treats the effects of changes.
-func (c *Client) Safeguards(ctx context.Context) (command.Safeguards, Meta, error) {
-	// The pointer tells false from the response of a server that is not a node.
-	v, meta, err := call[struct{ Enforced *bool }](ctx, c, getRequest("/v1/operator/safeguards"))
-	return command.Safeguards{Enforced: v.Enforced != nil && *v.Enforced}, meta, err
-}
-
-// SetSafeguards sets how the cluster treats the effects of changes.
-func (c *Client) SetSafeguards(ctx context.Context, s command.Safeguards) (Meta, error) {
-	_, meta, err := callJSON[bool](ctx, c, putRequest("/v1/operator/safeguards", ""), s)
-	return meta, err
-}
-
 // Health describes the health of the cluster as the leader sees it.
 type Health struct {
 	Healthy          bool

@@ -34,7 +34,7 @@ type pingHistory struct {
 // pingResult describes the response to a health check.
 type pingResult struct {
 	began, ended time.Time
-	// beats is set if the route lets heartbeats through, and blocked if it does not. An older node sets neither.
+	// beats is set if the route lets heartbeats through, and blocked if it says that it does not.
 	beats, blocked bool
 	node           string // empty if the heartbeat does not state it
 }

@@ -19,7 +19,7 @@ type prefixReplica struct {
 	revision uint64
 	// freshAsOf is a time before which all acknowledged writes are included, or zero if no such time is known.
 	freshAsOf time.Time
-	cluster   string // empty if the node is too old to report it
+	cluster   string
 	rules     string // Meta.rules of the listing
 	last      Meta   // of the last response that the replica has taken; zero after the listing of a stream
 }

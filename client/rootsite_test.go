@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -65,6 +66,8 @@ func (n shopNodes) RoundTrip(r *http.Request) (*http.Response, error) {
 		http.Error(w, `{"error":"forbidden","message":"other keys","local":true}`, http.StatusForbidden)
 	} else {
 		w.Header().Set(headerRootSite, "shop")
+		w.Header().Set("X-Holdfast-Cluster", "c")
+		w.Header().Set("X-Holdfast-History", "0")
 		_, _ = io.WriteString(w, "[]")
 	}
 	return w.Result(), nil
@@ -92,13 +95,20 @@ func TestFollow_ReportsAnOutageIfOnlyAnotherSiteResponds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var reported error
 		nodes := shopNodes{"own:1": "own:1", "other:1": "other:1"}
+		var ownIsDown atomic.Bool
+		respond := func(r *http.Request) (*http.Response, error) {
+			if r.URL.Host == "own:1" && ownIsDown.Load() {
+				return nil, errors.New("connection refused")
+			}
+			return nodes.RoundTrip(r)
+		}
 		c, _ := New(Config{
-			Addresses: []string{"own:1", "other:1"}, HTTP: &http.Client{Transport: nodes},
+			Addresses: []string{"own:1", "other:1"}, HTTP: &http.Client{Transport: stream(respond)},
 			OnHealth: func(h FollowerHealth) { reported = h.Err },
 		})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		_ = c.Follow(ctx, "k", func(*Listing) error { delete(nodes, "own:1"); return nil })
+		_ = c.Follow(ctx, "k", func(*Listing) error { ownIsDown.Store(true); return nil })
 		if reported == nil || errors.Is(reported, command.ErrForbidden) || !strings.Contains(reported.Error(), "own:1") {
 			t.Errorf("got %v", reported)
 		}

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -13,9 +12,6 @@ import (
 
 // errOtherCluster is the error of an attempt at a server that the client's trackers must not use.
 var errOtherCluster = errors.New("the node belongs to another cluster, not the one that this client follows")
-
-// unnamedCluster stands for the cluster of a node that is too old to state it.
-const unnamedCluster = "?"
 
 // followedCluster keeps a client's trackers with the cluster that first served one of them. They
 // change to another cluster only if it replaces that one at one of its addresses, as after a rebuild.
@@ -48,7 +44,6 @@ func (fc *followedCluster) note(m Meta, follow bool) error {
 	defer func() { fc.addresses[m.Address] = a }()
 	a.last = m.cluster
 	if a.last == "" {
-		a.followed = cmp.Or(a.followed, unnamedCluster)
 		return nil
 	}
 	if fc.id != "" && a.isOther(fc.id) {

@@ -26,7 +26,7 @@ func clusterNodes(describe func(host string) string) stream {
 			return nil, errors.New("connection refused")
 		}
 		id, cutOff := strings.CutSuffix(node, "!")
-		for name, value := range map[string]string{"Node": r.URL.Host, "Cluster": id, "Applied": "1", "Staleness": "0"} {
+		for name, value := range map[string]string{"Node": r.URL.Host, "Cluster": id, "Applied": "1", "Staleness": "0", "History": "0"} {
 			w.Header().Set("X-Holdfast-"+name, value)
 		}
 		if cutOff {
@@ -158,7 +158,7 @@ func TestLock_StaysWithItsClusterWhileItWaits(t *testing.T) {
 					res.Header.Del("X-Holdfast-Cluster")
 				}
 				if err == nil && r.Method == http.MethodPost {
-					res.StatusCode, res.Body = http.StatusMethodNotAllowed, io.NopCloser(strings.NewReader(olderNodeRefusal))
+					res.StatusCode, res.Body = http.StatusInsufficientStorage, io.NopCloser(strings.NewReader(fullStoreRefusal))
 				}
 				if err != nil || r.Method != http.MethodPut {
 					return res, err

@@ -82,7 +82,6 @@ var (
 	ErrNotLearner       = command.ErrNotLearner       // only a learner can be paused
 	ErrUnknownEdge      = command.ErrUnknownEdge      // no such edge
 	ErrEdgeUnreachable  = command.ErrEdgeUnreachable  // edge is unreachable
-	ErrEdgeTooOld       = command.ErrEdgeTooOld       // edge cannot be read remotely
 	ErrWrongCluster     = command.ErrWrongCluster     // node belongs to another cluster
 	ErrWrongIdentity    = command.ErrWrongIdentity    // address belongs to another node
 	ErrNameInUse        = command.ErrNameInUse        // node name is in use

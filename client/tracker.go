@@ -68,7 +68,6 @@ func (m Meta) freshAsOf(sent time.Time) time.Time {
 // succeeded records that the tracker has used a response.
 func (f *tracker) succeeded(m Meta) {
 	f.failures, f.detour, f.stale = 0, detour{}, m.isStale()
-	f.c.followed.LoadOrStore(m.Address, true)
 	if f.stopSurvey == nil && len(*f.c.servers.Load()) > 1 && f.c.cluster.isKnown() {
 		ctx, cancel := context.WithCancel(context.Background())
 		var survey sync.WaitGroup

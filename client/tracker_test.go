@@ -108,16 +108,20 @@ func TestFollow_RetriesOnlyTemporaryErrorsAfterTheFirstListing(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var calls []string
-			left := responses
+			left, history := responses, 0
 			c, _ := New(Config{
-				HTTP: &http.Client{Transport: stream(func(*http.Request) (*http.Response, error) {
+				HTTP: &http.Client{Transport: stream(func(r *http.Request) (*http.Response, error) {
 					w, next := httptest.NewRecorder(), left[0]
-					left = left[1:]
+					if isPoll := r.URL.Query().Has("keys"); !isPoll || next >= http.StatusBadRequest {
+						left = left[1:]
+					}
+					history++ // so that each poll leads to a listing
 					if next >= http.StatusBadRequest {
 						http.Error(w, `{"error":"failed","message":"failed"}`, next)
 					} else {
 						w.Header().Set("X-Consul-Index", fmt.Sprint(next))
 						w.Header().Set("X-Holdfast-Applied", fmt.Sprint(next))
+						w.Header().Set("X-Holdfast-History", fmt.Sprint(history))
 						_, _ = io.WriteString(w, "[]")
 					}
 					return w.Result(), nil
@@ -250,7 +254,6 @@ func TestFollow_ListsAgainOnlyIfChangesCannotContinueTheListing(t *testing.T) {
 		"rebuilt cluster":  {nil, headers{"Cluster": "two"}, "recurse keys recurse"},
 		"fewer rights":     {nil, headers{"Rules": "1"}, "recurse keys recurse"},
 		"all rights":       {headers{"Rules": "1"}, nil, "recurse keys recurse"},
-		"earlier release":  {headers{"History": ""}, nil, "recurse recurse"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var requests []string

@@ -50,7 +50,7 @@ const (
 // tell that they have changed. The server's IDs never contain it.
 const subsetSeparator = "/"
 
-// heartbeatInterval is how often an older node sends a heartbeat on an idle stream.
+// heartbeatInterval is the longest time between two heartbeats of an idle stream.
 const heartbeatInterval = 15 * time.Second
 
 // Watch calls fn for each change to a key that starts with prefix, in revision order, without gaps
@@ -208,7 +208,7 @@ func (w *watcher) follow(ctx context.Context, s server) error {
 	}
 
 	w.request.defaultMode = false     // Reconnects resume after the last event, so they need no monotonic read check.
-	if id := meta.cluster; id != "" { // Older nodes omit this header.
+	if id := meta.cluster; id != "" { // A node that has yet to join has none.
 		if w.cluster != "" && w.cluster != id {
 			w.ended = w.rebuiltError(s, 0, "this is a different cluster")
 			return nil
@@ -307,8 +307,7 @@ func (w *watcher) noteReplay(r *eventReader) bool {
 	return waited != r.replaying && f.needsProbes()
 }
 
-// isCheckDue reports whether to check the stream's node, given the time since the last check. The
-// heartbeats of an older node do not state its staleness.
+// isCheckDue reports whether to check the stream's node, given the time since the last check.
 func (w *watcher) isCheckDue(since time.Duration, heartbeat bool) bool {
 	interval := checkInterval
 	switch {

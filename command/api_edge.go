@@ -4,8 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-
-	"github.com/holdfast-db/holdfast/command/siterules"
 )
 
 // EdgeRecord is the cluster's record of an edge. An edge is not a member, so the record is a
@@ -93,11 +91,8 @@ type EdgeReport struct {
 	// Cloned is set while two running hosts use the edge's name or ID. Problem then
 	// names them, and Applied and Staleness are unknown.
 	Cloned bool `json:",omitempty"`
-	// Level is the edge's protocol version. It is 0 for an edge below version 10 that only older nodes
-	// have seen, or that no member has heard from since its own start.
+	// Level is the edge's protocol version. It is 0 for an edge below version 10.
 	Level uint32 `json:",omitempty"`
-	// Older is set if the edge, or a relay that feeds it, was below ProtocolFleets when it was last connected.
-	Older bool `json:",omitempty"`
 	// TLS is set if the edge's last link is known to have used TLS.
 	TLS bool `json:",omitempty"`
 	// Health is the edge's last report on itself, or nil. Clients get it through /v1/conditions.
@@ -117,14 +112,6 @@ type Edge struct {
 	// Outdated is set if a member runs a newer release than the edge.
 	Outdated bool `json:",omitempty"`
 	EdgeReport
-}
-
-// MayRejectSiteRoot reports whether the edge is too old for a token that has {site} in its root prefix,
-// and is valid at the edge's site. sites are the selectors of the token. An older edge cannot tell whether
-// a client has failed over from another site, so it accepts only a token for its own site alone.
-func (e Edge) MayRejectSiteRoot(sites []string) bool {
-	selects := func(selector string) bool { return siterules.SelectsSite(selector, e.Site, e.Labels) }
-	return e.Older && !slices.Equal(sites, []string{e.Site}) && (len(sites) == 0 || slices.ContainsFunc(sites, selects))
 }
 
 // Edges is the status of the edges of some or all sites.

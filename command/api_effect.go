@@ -90,8 +90,6 @@ type Effect struct {
 	Count int `json:",omitzero"`
 	// Examples names some of them that the caller may know.
 	Examples []string `json:",omitzero"`
-	// Required is set if the effect must be accepted even if the cluster does not enforce safeguards.
-	Required bool `json:",omitzero"`
 }
 
 // String returns the effect as one line.
@@ -113,8 +111,6 @@ type Plan struct {
 	Effects []Effect
 	// Notes describes consequences that need no acceptance, such as the sites that lose deleted keys.
 	Notes []string `json:",omitzero"`
-	// Enforced is set if the cluster refuses effects that a request does not accept.
-	Enforced bool
 	// Unchecked says why the list of effects may be incomplete, or is empty.
 	Unchecked string `json:",omitzero"`
 }
@@ -127,7 +123,7 @@ func (p *Plan) Add(effects ...Effect) {
 			i, p.Effects = len(p.Effects), append(p.Effects, Effect{Kind: e.Kind, Summary: e.Summary})
 		}
 		sum := &p.Effects[i]
-		sum.Count, sum.Required = sum.Count+e.Count, sum.Required || e.Required
+		sum.Count += e.Count
 		sum.Examples = append(sum.Examples, e.Examples[:min(len(e.Examples), max(0, MaxEffectExamples-len(sum.Examples)))]...)
 	}
 }
@@ -145,7 +141,6 @@ func (p *Plan) Merge(part Plan) {
 			p.Notes = append(p.Notes, note)
 		}
 	}
-	p.Enforced = p.Enforced || part.Enforced
 	if p.Unchecked == "" {
 		p.Unchecked = part.Unchecked
 	}
@@ -197,16 +192,4 @@ type BulkSource struct {
 	Partial bool `json:",omitzero"`
 	// Moved is set if the change deletes the keys at the source.
 	Moved bool `json:",omitzero"`
-}
-
-// Safeguards says how a cluster treats the effects of changes.
-type Safeguards struct {
-	// Enforced makes Holdfast's own routes refuse effects that a request does not accept.
-	Enforced bool
-}
-
-// ReadSafeguards returns the cluster's Safeguards. They are enforced unless an operator has chosen otherwise.
-func ReadSafeguards(r SettingsReader) (Safeguards, error) {
-	chosen, _, err := ReadJSONSetting[*Safeguards](r, SettingSafeguards)
-	return Safeguards{Enforced: chosen == nil || chosen.Enforced}, err
 }

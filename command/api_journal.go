@@ -93,7 +93,7 @@ const BackupJournal = "backup"
 type JournalAck struct {
 	// Location describes where the files are, for display.
 	Location string
-	// Level is the protocol version of the writer. Writers and members below ProtocolFleets omit it.
+	// Level is the protocol version of the writer. Writers below ProtocolFleets omit it.
 	Level uint32 `json:",omitempty"`
 	// Token is the accessor ID of the writer's token, unless that comes from a login. The node sets it.
 	Token string `json:",omitempty"`
@@ -104,7 +104,7 @@ type JournalAck struct {
 	Oldest       time.Time `json:",omitzero"`
 	Files, Bytes uint64
 	Problem      string `json:",omitempty"`
-	// Hung is set if the problem is that the location does not respond. Only members report it.
+	// Hung is set if the problem is that the location does not respond.
 	Hung bool `json:",omitempty"`
 	// Coverage lists the intervals that the journal's files can restore, or only the newest ones if
 	// there are very many. The journal promises to keep everything from RetainedFrom on, or forever
@@ -142,7 +142,7 @@ type Journal struct {
 	SilentSeconds float64
 	// Resuming is set if Lag has only just become unknown, as while a new writer examines the location.
 	Resuming bool `json:",omitempty"`
-	// Outdated is set if the writer runs an older release than all members.
+	// Outdated is set if the writer runs a release from before the last one.
 	Outdated bool `json:",omitempty"`
 }
 

@@ -28,9 +28,6 @@ type RolloutSpec struct {
 	Force bool `json:",omitempty"`
 }
 
-// ProtocolRolloutTolerance is the lowest protocol version that supports Exclude and MaxFailures.
-const ProtocolRolloutTolerance = 9
-
 // PinLabel is the label that pins a site. All rollouts skip the site, except the one whose ID is the label's value.
 const PinLabel = "rollout.pin"
 

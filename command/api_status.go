@@ -320,6 +320,9 @@ type ForeignNode struct {
 	Votes bool `json:"-"`
 }
 
+// DivergedReason is the reason that a diverged member gives for being degraded.
+const DivergedReason = "its replica has diverged from the leader's"
+
 // ForeignNodeProblem and ForeignNodeRemedy describe a ForeignNode to the operator.
 const (
 	ForeignNodeProblem = "rejected for belonging to another cluster; such a node keeps serving that cluster's data, and accepts tokens that were deleted here"

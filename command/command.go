@@ -2,59 +2,6 @@ package command
 
 import "time"
 
-// Protocol is the highest protocol version that this build supports. That is the version of
-// the log's command set. It increases by one whenever a new kind of command is added, or a field
-// that changes what a command does.
-//
-// A cluster uses the lowest version of its members. The cluster rejects a joining node
-// with a lower version, and no node proposes a command that needs a higher one.
-const Protocol = 11
-
-// MinProtocol is the lowest protocol version of a member that this build works with. The data of
-// earlier versions still opens, so such a cluster upgrades by stopping all of its members first.
-const MinProtocol = 10
-
-// TooOld returns the refusal of a member whose protocol version is below MinProtocol.
-func TooOld(name string, protocol uint32) error {
-	return ErrCommandLevel.With("%s runs protocol version %d, but this release works only with %d or later; "+
-		"upgrade it, which keeps its data; if a voter is that old, stop all members first", name, protocol, MinProtocol)
-}
-
-// ProtocolDeploys is the lowest protocol version that supports Deploy and Lock.Create.
-const ProtocolDeploys = 11
-
-// ProtocolPurposes is the lowest protocol version that supports RemoteCopy.KeepsPurpose.
-const ProtocolPurposes = 10
-
-// ProtocolLockRules is the lowest protocol version at which only the sessions that use [Lock] keep a lock whose key
-// is deleted, and that supports SessionDestroy.OnlyQueued.
-const ProtocolLockRules = 9
-
-// ProtocolFleets is the lowest protocol version that supports the settings for large numbers of sites:
-// labels, site patterns and placeholders in tokens and quotas, and limits on the history of edges.
-const ProtocolFleets = 8
-
-// ProtocolExpiry is the lowest protocol version that supports keys with a TTL, and counters.
-const ProtocolExpiry = 7
-
-// ProtocolLogins is the lowest protocol version that supports auth methods and the tokens that they create.
-const ProtocolLogins = 7
-
-// ProtocolQueues is the lowest protocol version that supports the queues of locks.
-const ProtocolQueues = 6
-
-// ProtocolEdges is the lowest protocol version that supports edges and the subsets of sites.
-const ProtocolEdges = 5
-
-// ProtocolSites is the lowest protocol version at which the leader enforces restrictions on remote sites.
-const ProtocolSites = 4
-
-// ProtocolTokens is the lowest protocol version that supports SettingsChange and commands with an Author.
-const ProtocolTokens = 3
-
-// ProtocolFirstRelease is the protocol version of the first release.
-const ProtocolFirstRelease = ProtocolTokens - 1
-
 // Size limits that all nodes agree on. They are checked before a command is proposed, never in the
 // state machine.
 const (
@@ -115,6 +62,8 @@ const (
 	KindSessionRevokeQueued Kind = 32
 	// KindDeploy was added in protocol version 11.
 	KindDeploy Kind = 33
+	// KindRaiseProtocol was added in protocol version 12.
+	KindRaiseProtocol Kind = 34
 )
 
 // Command is one write in the Raft log. It holds everything that is needed to apply it, so that all

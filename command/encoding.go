@@ -152,6 +152,8 @@ func decode(kind Kind, b []byte) (c Command, rest []byte, err error) {
 		if c, err = decodeDeploy(&body); err != nil {
 			return nil, nil, err
 		}
+	case KindRaiseProtocol:
+		c = &RaiseProtocol{To: uint32(body.Uvarint())}
 	case KindPurge:
 		c = &Purge{}
 	case KindAdvanceLocks:

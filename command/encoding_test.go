@@ -41,6 +41,7 @@ var everyCommand = []Command{
 	&Unlock{Key: "a", Session: "s"},
 	&AdvanceLocks{},
 	&Purge{},
+	&RaiseProtocol{To: Protocol},
 	&SessionDestroy{ID: "s", Revoke: true, OnlyQueued: true},
 	&RolloutStep{
 		Planned: 9, Record: "r", Keys: Txn{Ops: []TxnOp{{Verb: VerbSet, Key: "a", Value: []byte("v")}}},

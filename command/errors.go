@@ -277,8 +277,6 @@ var (
 	// respond.
 	ErrEdgeUnreachable = sentinel("edge_unreachable", ClassFailed, "edge is unreachable",
 		"try again when holdfast nodes shows the edge as connected, or run holdfast status on the edge's host")
-	// ErrEdgeTooOld means that an edge, or a relay on the way to it, does not accept requests from the cluster.
-	ErrEdgeTooOld = sentinel("edge_too_old", ClassFailed, "edge cannot be read remotely", "upgrade that edge, or run holdfast status on the edge's host")
 	// ErrNotReady means that this node does not have a complete state yet.
 	ErrNotReady = sentinel("not_ready", ClassDelayed, "node is not ready", "wait until the node has joined the cluster and caught up, or try another node")
 
@@ -374,9 +372,6 @@ func DecodeError(b []byte) error {
 		e = ErrPeer.With("%s", w.Detail)
 	}
 	e.Reason = w.Reason
-	if e.Reason == "" {
-		e.Reason = ReleasedReason(e.Code, e.Detail)
-	}
 	return e
 }
 

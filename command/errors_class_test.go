@@ -26,7 +26,7 @@ func TestClass_OfEveryError(t *testing.T) {
 			await_timeout lock_unconfirmed unknown_journal no_moment invalid_command answer_too_large not_answered
 			quota_exceeded schema_violation not_a_number out_of_bounds no_ttl key_exists key_locked contended job_not_found
 			invalid_rollout rollout_not_found rollout_conflict
-			remote_failed not_found not_stored not_learner unknown_edge edge_unreachable edge_too_old`,
+			remote_failed not_found not_stored not_learner unknown_edge edge_unreachable`,
 	} {
 		for code := range strings.FieldsSeq(codes) {
 			want[code] = class

@@ -28,11 +28,6 @@ const (
 	ReasonTruncated       Reason = "truncated"        // a snapshot file ends too early
 )
 
-// The reasons that show that a node is too old for a request. Only [ReleasedReason] returns them.
-const (
-	ReasonUnknownMethod Reason = "unknown_method"
-)
-
 // The reasons of a [TxnError].
 const (
 	ReasonLockDelay      Reason = "lock_delay"

@@ -5,9 +5,6 @@ import (
 	"time"
 )
 
-// ProtocolMirrors is the lowest protocol version that supports RemoteCopy and MirrorSet.
-const ProtocolMirrors = 3
-
 // MaxMirrors is the maximum number of mirrors with the same target cluster. Each write is checked
 // against all of them.
 const MaxMirrors = 256
@@ -79,8 +76,6 @@ func DecodeMirrors(setting []byte) (mirrors []Mirror, err error) {
 type MirrorSet struct {
 	Mirror  Mirror
 	Release bool
-	// PauseLocks accompanies every release, because a leader of protocol version 10 otherwise lets the pause of locks end by itself.
-	PauseLocks bool `json:",omitempty"`
 }
 
 // Kind implements Command.

@@ -9,9 +9,6 @@ import (
 	"github.com/holdfast-db/holdfast/command/siterules"
 )
 
-// ProtocolQuotas is the lowest protocol version that supports quotas, and the rate limits of tokens.
-const ProtocolQuotas = 7
-
 // MaxQuotas is the maximum number of quotas. The state machine enforces it, so changing it needs a
 // new protocol version.
 const MaxQuotas = 1000

@@ -1,28 +1,17 @@
 package command
 
 import (
-	"regexp"
 	"strings"
 )
 
-// Released nodes and clients recognize some errors and problems by their texts, and send no reasons. This file has
-// those texts, which must never change, and turns them into data. Other code decides by codes and reasons.
+// Some texts are matched by programs, or stored without a reason. This file has those texts, which must never change, and
+// turns them into data. Other code decides by codes and reasons.
 
 const (
 	// ACLNotFound is the error for an unknown token, as in Consul.
 	ACLNotFound = "ACL not found"
-	// TokenNotKnownHere is part of the error with ReasonUnverifiedToken.
-	TokenNotKnownHere = "does not know the token"
-	// UsesKeysOfSite is part of the error with ReasonOtherSite.
-	UsesKeysOfSite = "the client uses the keys of site"
-	// RemainsInList is part of the error with ReasonMixedList.
-	RemainsInList = "would remain in the list"
-	// UnsupportedMethod is part of the response to a call that a node does not know.
-	UnsupportedMethod = "does not support peer method"
 	// DueToLockDelay ends the TxnError with ReasonLockDelay, as in Consul.
 	DueToLockDelay = "due to lock delay"
-	// BytesPerHour is the unit in the error with ReasonHourlyQuota.
-	BytesPerHour = "bytes of writes per hour"
 	// OverShare begins the Detail of the errors with ReasonOverShare.
 	OverShare = "this token or its team has used up its share"
 	// RetiredSecret is part of TLSState.Problem while the node is configured with such a secret.
@@ -33,6 +22,14 @@ const (
 
 // LocksPaused begins the detail of the [ErrBusy] with which the leader rejects a lock during a pause.
 const LocksPaused = "no locks are granted"
+
+// WithStoredReason returns the error of a stored result, which may be nil, with the reason that its text states.
+func WithStoredReason(err error) error {
+	if e, ok := err.(*Error); ok && strings.HasPrefix(e.Detail, LocksPaused) {
+		return e.Because(ReasonLocksPaused)
+	}
+	return err
+}
 
 // MayHaveLostChanges is part of each problem of a member or an edge that names a set-aside file.
 const MayHaveLostChanges = "may have changes that the cluster lost"
@@ -67,18 +64,11 @@ const StartedWithoutData = "this voter has started without its data, and a clust
 // Such a learner reports DiskFailed, although its disk accepts writes.
 const AwaitsNewCopy = "this learner keeps its data until it has fetched a new copy from the cluster"
 
-// IgnoresACLs is the problem that an edge below ProtocolFleets reports if it runs without --acl. Released
-// versions send this text, so it must not change.
-const IgnoresACLs = "the cluster uses ACLs, but this node allows all reads"
-
 // EdgeCannotWrite is part of each EdgeReport.Problem that concerns a full or failed disk.
 const EdgeCannotWrite = "cannot write to the data directory"
 
 // EdgeKeepsLostPrefixes is part of the problem of an edge that serves prefixes whose grant a recovery has lost.
 const EdgeKeepsLostPrefixes = "stale, because a recovery lost prefixes of this site"
-
-// IgnoresACLs reports whether the edge is an older one that runs without --acl.
-func (r EdgeReport) IgnoresACLs() bool { return strings.Contains(r.Problem, IgnoresACLs) }
 
 // CannotWrite reports whether the edge's disk is full or has failed.
 func (r EdgeReport) CannotWrite() bool { return strings.Contains(r.Problem, EdgeCannotWrite) }
@@ -155,38 +145,6 @@ func releasedPurpose(reason string) Purpose {
 	return ""
 }
 
-// releasedErrors lists the errors that releases send without their reason. An empty code matches any.
-var releasedErrors = []struct {
-	reason Reason
-	code   string
-	text   *regexp.Regexp
-}{
-	{ReasonLocksPaused, "busy", regexp.MustCompile("^" + LocksPaused)},
-	{ReasonOverShare, "", regexp.MustCompile("^" + OverShare)},
-	{ReasonHourlyQuota, "quota_exceeded", regexp.MustCompile(BytesPerHour)},
-	{ReasonCutOff, "no_leader", regexp.MustCompile(`cut off from the home site`)},
-	{ReasonUnknownToken, "forbidden", regexp.MustCompile("^(Permission denied: )?" + ACLNotFound + "$")},
-	{ReasonUnverifiedToken, "no_leader", regexp.MustCompile(TokenNotKnownHere)},
-	{ReasonNoToken, "forbidden", regexp.MustCompile(`^(Permission denied: )?anonymous token lacks`)},
-	{ReasonOtherSite, "forbidden", regexp.MustCompile(UsesKeysOfSite)},
-	{ReasonNoSuchRecord, "", regexp.MustCompile(`^Requested [\w -]+ does not exist`)},
-	{ReasonNoSuchPolicy, "bad_request", regexp.MustCompile(`^No such ACL policy`)},
-	{ReasonNoSuchRole, "bad_request", regexp.MustCompile(`^No such ACL role`)},
-	{ReasonTargetNotEmpty, "invalid_job", regexp.MustCompile(`use --replace`)},
-	{ReasonMixedList, "key_exists", regexp.MustCompile(RemainsInList)},
-	{ReasonUnknownMethod, "peer_failed", regexp.MustCompile(UnsupportedMethod + `|is not known to this build`)},
-}
-
-// ReleasedReason returns the reason of an error that has arrived without one, or "". text is its detail or HTTP message.
-func ReleasedReason(code, text string) Reason {
-	for _, e := range releasedErrors {
-		if (e.code == "" || e.code == code) && e.text.MatchString(text) {
-			return e.reason
-		}
-	}
-	return ""
-}
-
 // keyDetails holds the beginning of KeyResult.Detail for each reason.
 var keyDetails = map[Reason]string{
 	ReasonWouldRevertOwner:     "would be overwritten or deleted, although the source is a mirror of the target, and may be partial or out of date",
@@ -214,6 +172,3 @@ func (r *KeyResult) Is(reason Reason) bool {
 	detail, known := keyDetails[reason]
 	return r.Reason == reason || (r.Reason == "" && known && strings.HasPrefix(r.Detail, detail))
 }
-
-// DivergedReason is the reason that a diverged member gives for being degraded. Older leaders match it, so it must not change.
-const DivergedReason = "its replica has diverged from the leader's"

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"slices"
@@ -51,9 +52,12 @@ type Member struct {
 	Level uint32 `json:"level"`
 }
 
-// AllSupport reports whether every one of the members supports a protocol version.
-func AllSupport(members []Member, protocol uint32) bool {
-	return !slices.ContainsFunc(members, func(m Member) bool { return m.Level < protocol })
+// LowestProtocol returns the lowest protocol version among the members, or 0 if there are none.
+func LowestProtocol(members []Member) uint32 {
+	if len(members) == 0 {
+		return 0
+	}
+	return slices.MinFunc(members, func(a, b Member) int { return cmp.Compare(a.Level, b.Level) }).Level
 }
 
 // Cluster is the identity of a cluster. Init sets it.

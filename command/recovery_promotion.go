@@ -6,8 +6,7 @@ import (
 	"time"
 )
 
-// ConfirmPauseLocks may be appended to the confirmation text of a plan. Only a node of protocol version 10 needs it
-// to keep locks paused.
+// ConfirmPauseLocks may be appended to the confirmation text of a plan, and has no effect. The CLI of the last release does so.
 const ConfirmPauseLocks = "-pause-locks"
 
 // Standing is the status of a member's replica, including its log position. A promotion is planned from these

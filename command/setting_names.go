@@ -21,9 +21,6 @@ const (
 // SettingsOfEdges is the prefix of the settings that hold each EdgeRecord under its Name.
 const SettingsOfEdges = SettingsOfSites + "edge/"
 
-// SettingSafeguards names the setting that holds Safeguards.
-const SettingSafeguards = "safeguards"
-
 // The names of the settings for backups and journals. A restore does not change them, because a
 // cluster that is restored from a copy must not write into the backup of the original.
 const (
@@ -127,10 +124,6 @@ const (
 	// SettingsOfSitePolicies holds each SitePolicy under its Site. An empty value marks a policy
 	// that was removed.
 	SettingsOfSitePolicies = siterules.SettingPrefix
-	// SettingProofsRequired names a setting that is created once all members of a cluster with ACLs
-	// send the client's token secret with forwarded requests. From then on, the leader accepts a
-	// remote node's claim about the client's token only if the secret comes with it.
-	SettingProofsRequired = SettingsOfSites + "proofs-required"
 	// SettingSiteRulesVersion names a setting that changes with every site policy and label, so that
 	// such a change can be made conditional on all the others.
 	SettingSiteRulesVersion = SettingsOfSites + "rules-version"

@@ -11,11 +11,9 @@ type SettingRules struct {
 	Name     string
 	IsPrefix bool
 
-	// protocol is the lowest protocol version that honors the setting. protocolOf may raise it for some values.
+	// protocol is the protocol version that added the setting, from ProtocolFleets on. protocolOf may raise it for some values.
 	protocol   uint32
 	protocolOf func(value []byte) uint32
-	// ungated lets the leader write the setting whichever versions the members run.
-	ungated bool
 
 	Writer  SettingWriter
 	Restore SettingRestore
@@ -113,7 +111,6 @@ func inheritRules(rows []SettingRules) []SettingRules {
 		r.IsPrefix = r.IsPrefix || strings.HasSuffix(r.Name, "/")
 		above := lastMatch(rows[:max(i, 1)], r.Name)
 		r.protocol = cmp.Or(r.protocol, above.protocol)
-		r.ungated = r.ungated || above.ungated
 		r.Writer = cmp.Or(r.Writer, above.Writer)
 		r.Restore = cmp.Or(r.Restore, above.Restore)
 		r.Edges = cmp.Or(r.Edges, above.Edges)

@@ -17,21 +17,46 @@ func TestSettingTable_HasNoHiddenOrContradictoryRows(t *testing.T) {
 
 func TestRulesOfSetting_GivesUnknownNamesTheRulesOfTheirPrefix(t *testing.T) {
 	type rules struct {
-		protocol uint32
-		restore  SettingRestore
-		edges    SettingEdges
+		restore SettingRestore
+		edges   SettingEdges
 	}
 	for name, want := range map[string]rules{
-		"unknown":                    {ProtocolFirstRelease, RestoreReplaces, ToNoEdges},
-		SettingTLS + "-unknown":      {ProtocolFirstRelease, RestoreReplaces, ToNoEdges},
-		SettingsOfMoves + "unknown":  {ProtocolMirrors, RestoreKeeps, ToNoEdges},
-		SettingsOfSites + "unknown":  {ProtocolSites, RestoreMerges, ShapesCatalogs},
-		SettingsOfTokens + "unknown": {ProtocolTokens, RestoreReplaces, ToEdgesWithTokens},
-		SettingsOfLogins + "unknown": {ProtocolLogins, RestoreReplaces, ToNoEdges},
+		"unknown":                    {RestoreReplaces, ToNoEdges},
+		SettingTLS + "-unknown":      {RestoreReplaces, ToNoEdges},
+		SettingsOfMoves + "unknown":  {RestoreKeeps, ToNoEdges},
+		SettingsOfSites + "unknown":  {RestoreMerges, ShapesCatalogs},
+		SettingsOfTokens + "unknown": {RestoreReplaces, ToEdgesWithTokens},
+		SettingsOfLogins + "unknown": {RestoreReplaces, ToNoEdges},
 	} {
 		r := RulesOfSetting(name)
-		if got := (rules{r.Protocol(nil), r.Restore, r.Edges}); got != want || r.Writer != ByOperator || r.Loss != (SettingLoss{}) {
+		if got := (rules{r.Restore, r.Edges}); got != want || r.Writer != ByOperator || r.Loss != (SettingLoss{}) {
 			t.Errorf("%s: %+v, want %+v", name, r, want)
+		}
+	}
+}
+
+// Writing such a setting begins the rules of its protocol version, so old entries need these results.
+func TestSettingProtocol_CoversLabelsAndPlaceholders(t *testing.T) {
+	for _, c := range []struct {
+		name, value string
+		want        uint32
+	}{
+		{"sites/labels/shop-1", `{}`, ProtocolFleets},
+		{"sites/policy/ring=canary", `{"Site":"ring=canary","ReadOnly":true}`, ProtocolFleets},
+		{"sites/policy/shop-*", `{"Site":"shop-*","Prefixes":["a/"]}`, 0},
+		{"acl/token/x", `{"Root":"{site}/","PerSite":true}`, ProtocolFleets},
+		{"acl/token/x", `{"Root":"{site}/"}`, 0},
+		{"acl/token/x", `{"Sites":["shop-*"],"BySelector":true}`, ProtocolFleets},
+		{"acl/token/x", `{"Sites":["shop-*"]}`, 0},
+		{"acl/auth/method/x", `{"TokenScope":"site"}`, ProtocolFleets},
+		{"acl/auth/method/x", `{"Name":"x"}`, 0},
+		{"quota/{site}/", `{"MaxKeys":1,"PerSite":true}`, ProtocolFleets},
+		{"quota/{site}/", `{"MaxKeys":1}`, 0},
+		{SettingsOfRollouts + "record/r", `{"Writable":["a/"]}`, ProtocolLockRules},
+		{SettingLockPause, `{"Length":9223372036854775807}`, 0},
+	} {
+		if got := RulesOfSetting(c.name).Protocol([]byte(c.value)); got != c.want {
+			t.Errorf("%s = %s has protocol version %d, want %d", c.name, c.value, got, c.want)
 		}
 	}
 }

@@ -12,10 +12,9 @@ type Traits struct {
 	// FromLearner allows the leader to accept the command from a node that has only a learner's
 	// certificate.
 	FromLearner bool
-	// Protocol is the protocol version that every member must support before the leader accepts the
-	// command, because an older member stops at an entry that it cannot decode. Every command whose
-	// Kind is above KindMirrorSet must set Protocol. Older commands leave it 0, because every
-	// member supports them.
+	// Protocol is the protocol version that added the command, or 0 for those before ProtocolExpiry. Every member must
+	// support it before the leader accepts the command, because an older member stops at an entry that it cannot
+	// decode. Applying the command begins the rules of that version, so the value of a released command never changes.
 	Protocol uint32
 
 	// Mirror is the ID of the one mirror whose keys the command may write. The keys of all other
@@ -123,9 +122,7 @@ func (c *Txn) traits() Traits {
 		if op.TTL != 0 {
 			t.Protocol = max(t.Protocol, ProtocolExpiry)
 		}
-		if protocol := op.Verb.row().protocol; protocol > ProtocolFirstRelease {
-			t.Protocol = max(t.Protocol, protocol)
-		}
+		t.Protocol = max(t.Protocol, op.Verb.row().protocol)
 	}
 	return t
 }
@@ -135,7 +132,7 @@ func (*Expire) traits() Traits {
 }
 
 func (c *QuotaSet) traits() Traits {
-	t := Traits{Right: RightOperator, Growth: GrowsNothing, Protocol: ProtocolQuotas}
+	t := Traits{Right: RightOperator, Growth: GrowsNothing, Protocol: ProtocolExpiry}
 	if c.PerSite || c.CAS != nil || c.Limits.MaxBytesPerHour > 0 {
 		t.Protocol = ProtocolFleets
 	}
@@ -183,7 +180,7 @@ func (*SetSessionDeadlines) traits() Traits {
 }
 
 func (c *Lock) traits() Traits {
-	t := Traits{Right: RightKeys, Growth: GrowsData, FromLearner: true, Protocol: ProtocolQueues}
+	t := Traits{Right: RightKeys, Growth: GrowsData, FromLearner: true}
 	if c.Resume || c.Attended {
 		t.Protocol = ProtocolFleets
 	}
@@ -194,7 +191,7 @@ func (c *Lock) traits() Traits {
 }
 
 func (c *Unlock) traits() Traits {
-	return Traits{Right: RightEndSession, Growth: GrowsData, FromLearner: true, Protocol: ProtocolQueues, EndsSession: c.Session}
+	return Traits{Right: RightEndSession, Growth: GrowsData, FromLearner: true, EndsSession: c.Session}
 }
 
 func (*Withdraw) traits() Traits {
@@ -206,7 +203,7 @@ func (*Purge) traits() Traits {
 }
 
 func (*AdvanceLocks) traits() Traits {
-	return Traits{Right: RightOperator, Growth: GrowsNothing, Protocol: ProtocolQueues}
+	return Traits{Right: RightOperator, Growth: GrowsNothing}
 }
 
 // traits describes a MirrorSet. A learner may not set up a mirror that forwards writes, because
@@ -235,7 +232,7 @@ func (c *SettingPut) traits() Traits {
 
 func protocolOfChanges(changes []SettingChange) (protocol uint32) {
 	for _, c := range changes {
-		protocol = max(protocol, RulesOfSetting(c.Name).ProtocolToWrite(c.Value))
+		protocol = max(protocol, RulesOfSetting(c.Name).Protocol(c.Value))
 	}
 	return protocol
 }

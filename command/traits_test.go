@@ -121,7 +121,7 @@ func TestTraits_AreCompleteAndMatchTheKeys(t *testing.T) {
 		if traits.Right == 0 || traits.Growth == 0 {
 			t.Errorf("%T must declare both a right and its growth: %+v", c, traits)
 		}
-		if c.Kind() > KindMirrorSet && (traits.Protocol <= ProtocolSites || traits.Protocol > Protocol) {
+		if c.Kind() > KindAdvanceLocks && (traits.Protocol < ProtocolExpiry || traits.Protocol > Protocol) {
 			t.Errorf("%T is unknown to released versions, so it must declare a new protocol version: %+v", c, traits)
 		}
 		for op := range Ops(c) {

@@ -32,7 +32,7 @@ const (
 type verbRow struct {
 	verb Verb
 	name string
-	// protocol is the protocol version that every member must support before the leader accepts the verb.
+	// protocol is the Traits.Protocol of a transaction with the verb.
 	protocol uint32
 	// inAPI is set if clients may use the verb in a transaction.
 	inAPI bool
@@ -40,19 +40,19 @@ type verbRow struct {
 
 // verbs is indexed by each verb's number in the log, which never changes.
 var verbs = [verbEnd]verbRow{
-	1:  {VerbSet, "set", ProtocolFirstRelease, true},
-	2:  {VerbCAS, "cas", ProtocolFirstRelease, true},
-	3:  {VerbLock, "lock", ProtocolFirstRelease, true},
-	4:  {VerbUnlock, "unlock", ProtocolFirstRelease, true},
-	5:  {VerbGet, "get", ProtocolFirstRelease, true},
-	6:  {VerbGetOrEmpty, "get-or-empty", ProtocolFirstRelease, true},
-	7:  {VerbGetTree, "get-tree", ProtocolFirstRelease, true},
-	8:  {VerbCheckIndex, "check-index", ProtocolFirstRelease, true},
-	9:  {VerbCheckSession, "check-session", ProtocolFirstRelease, true},
-	10: {VerbCheckNotExists, "check-not-exists", ProtocolFirstRelease, true},
-	11: {VerbDelete, "delete", ProtocolFirstRelease, true},
-	12: {VerbDeleteCAS, "delete-cas", ProtocolFirstRelease, true},
-	13: {VerbDeleteTree, "delete-tree", ProtocolFirstRelease, true},
+	1:  {VerbSet, "set", 0, true},
+	2:  {VerbCAS, "cas", 0, true},
+	3:  {VerbLock, "lock", 0, true},
+	4:  {VerbUnlock, "unlock", 0, true},
+	5:  {VerbGet, "get", 0, true},
+	6:  {VerbGetOrEmpty, "get-or-empty", 0, true},
+	7:  {VerbGetTree, "get-tree", 0, true},
+	8:  {VerbCheckIndex, "check-index", 0, true},
+	9:  {VerbCheckSession, "check-session", 0, true},
+	10: {VerbCheckNotExists, "check-not-exists", 0, true},
+	11: {VerbDelete, "delete", 0, true},
+	12: {VerbDeleteCAS, "delete-cas", 0, true},
+	13: {VerbDeleteTree, "delete-tree", 0, true},
 	14: {VerbIncr, "incr", ProtocolExpiry, true},
 	15: {VerbRenew, "renew", ProtocolExpiry, true},
 	16: {VerbCheckTree, "check-tree", ProtocolExpiry, false},

@@ -10,7 +10,7 @@ func TestVerbs_EachHasARowAtItsNumber(t *testing.T) {
 	names := map[string]bool{}
 	for v := Verb(1); v < verbEnd; v++ {
 		row := verbs[v]
-		if row.verb != v || row.name == "" || names[row.name] || row.protocol < ProtocolFirstRelease || row.protocol > Protocol {
+		if row.verb != v || row.name == "" || names[row.name] || row.protocol > Protocol {
 			t.Errorf("verb %d has the row %+v", uint8(v), row)
 		}
 		names[row.name] = true

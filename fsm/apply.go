@@ -50,6 +50,7 @@ func applyCommand(b *store.Batch, c command.Command, a *collector) (res command.
 	res.OK = true
 	switch c := c.(type) {
 	case *command.Term:
+	case *command.RaiseProtocol: // applyAndStep has applied its traits
 	case *command.Init:
 		initialize(b, c)
 	case *command.MemberSet:
@@ -148,6 +149,11 @@ func initialize(b *store.Batch, c *command.Init) {
 	b.SetCluster(c.Cluster)
 	for _, m := range c.Members {
 		setMember(b, m)
+	}
+	// A new cluster begins with the rules that all its members support. Up to command.ProtocolDeploys it
+	// began with the oldest rules, and such an entry must replay alike.
+	if protocol := command.LowestProtocol(c.Members); protocol > command.ProtocolDeploys {
+		b.UseProtocol(protocol)
 	}
 }
 

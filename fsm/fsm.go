@@ -112,7 +112,7 @@ func (f *FSM) apply(logs []*raft.Log, responses []any) error {
 
 			// Cluster time must never go back, but a new leader may stamp its first entries before
 			// it has applied the last entry of its predecessor. The clock of another term may be ahead, so
-			// a rejected entry's stamp counts only while a member could run a version that counts it.
+			// a rejected entry's stamp counts only in old entries.
 			rejected := entry.Term != 0 && entry.Term != l.Term
 			if !rejected || !b.HasUsedProtocol(command.ProtocolFleets) {
 				stamp = max(stamp, entry.Stamp)

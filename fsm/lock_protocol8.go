@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// At protocol version 8, Consul's locks and semaphores also wait for a holder whose key is deleted. Stored logs and
-// rolling upgrades need these rules, which end with the first command of command.ProtocolLockRules.
+// At protocol version 8, Consul's locks and semaphores also wait for a holder whose key is deleted. Old entries
+// need these rules, which end with the first command of command.ProtocolLockRules.
 //
 // Such a lock gets a lock-delay whose value names the session. An empty record "s/" + session + "/" + key under
 // store.SpaceDelays exists for as long as that delay, so that the client can end it by destroying the session.

@@ -475,7 +475,7 @@ func isUnclaimed(b *store.Batch, key string) (bool, error) {
 	return q.phase == phaseUnclaimed, err
 }
 
-// markQueuesUsed keeps members from being downgraded to a version that cannot read the log.
+// markQueuesUsed writes a record that nothing reads. It is part of the lineage, so every version must write it.
 func markQueuesUsed(b *store.Batch) error { return mark(b, store.QueuesUsed) }
 
 // mark creates an empty record, unless one of that name exists.

@@ -108,16 +108,6 @@ func TestLockQueue_HandsOverInOrderAndWakesOneWaiter(t *testing.T) {
 	if n := m.system(store.SpaceSessions) + m.system(store.SpaceHolds) + m.system(store.SpaceDelays); n > 0 {
 		t.Errorf("%d sessions, holds or delays remain", n)
 	}
-	if protocol, err := m.s.ProtocolUsed(); protocol != command.ProtocolQueues || err != nil {
-		t.Errorf("the protocol version in use is %d: %v", protocol, err)
-	}
-	pieces, restore := staging("id", archiveOf(t, newMachine(t).s))
-	for _, c := range append(pieces, restore) {
-		m.must(c)
-	}
-	if protocol, err := m.s.ProtocolUsed(); protocol != command.ProtocolQueues || err != nil {
-		t.Errorf("after a restore, the protocol version in use is %d: %v", protocol, err)
-	}
 }
 
 func TestLockQueue_SkipsWaitersThatHaveLeft(t *testing.T) {

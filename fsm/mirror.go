@@ -82,9 +82,9 @@ func setMirror(b *store.Batch, c *command.MirrorSet) (command.Result, error) {
 	return command.Result{OK: true}, b.SetMirrors(others)
 }
 
-// useMirrorCopy reports whether all members maintain Mirror.Copy. If so, it prevents their downgrade.
+// useMirrorCopy reports whether all members maintain Mirror.Copy. If so, it begins the rules that need it.
 func useMirrorCopy(b *store.Batch) bool {
-	if members := b.Members(); len(members) > 0 && command.AllSupport(members, command.ProtocolFleets) {
+	if command.LowestProtocol(b.Members()) >= command.ProtocolFleets {
 		b.UseProtocol(command.ProtocolFleets)
 	}
 	return b.HasUsedProtocol(command.ProtocolFleets)

@@ -45,7 +45,7 @@ func once(b *store.Batch, c *command.Once, a *collector) (command.Result, error)
 		known.Txn = &command.TxnResult{Records: a.stored, Errors: res.Txn.Errors}
 	}
 	if e, ok := known.Err.(*command.Error); ok {
-		known.Err = e.Because("") // older members store no reason
+		known.Err = e.Because("") // the stored bytes are part of the lineage, and have no reason
 	}
 	if a.full {
 		known.Err = nil // this error depends on the node's memory budget, so it must not be stored
@@ -63,6 +63,7 @@ func replayResult(b *store.Batch, c *command.Once, result []byte, a *collector) 
 	if err != nil {
 		return command.Result{}, fmt.Errorf("result of idempotency key %q: %w", c.Key, err)
 	}
+	res.Err = command.WithStoredReason(res.Err)
 	if res.Txn == nil {
 		return res, nil
 	}

@@ -141,8 +141,8 @@ func TestQuota_GivesEachSiteItsOwnAllowance(t *testing.T) {
 	if got := strings.Join(listed, " "); got != "shops/a/:a shops/ab/:ab shops/large/: shops/{site}/:" {
 		t.Errorf("got the quotas %s", got)
 	}
-	if protocol, err := m.s.ProtocolUsed(); protocol != command.ProtocolFleets {
-		t.Errorf("the state requires protocol version %d: %v", protocol, err)
+	if protocol := m.s.ProtocolUsed(); protocol != command.ProtocolFleets {
+		t.Errorf("the state requires protocol version %d", protocol)
 	}
 }
 

@@ -28,7 +28,7 @@ func TestRemoteCopy_KeepsThePurposeOnlyOnRequest(t *testing.T) {
 		var got *command.Author
 		err = v.KeyHistory("k", func(c command.Change) bool { got = command.DecodeAuthor(c.Author); return false })
 		v.Close()
-		if err != nil || got == nil || got.Purpose != want || s.HasUsedProtocol(command.ProtocolPurposes) != keeps {
+		if err != nil || got == nil || got.Purpose != want || (s.ProtocolUsed() >= command.ProtocolPurposes) != keeps {
 			t.Errorf("KeepsPurpose is %v, and the author is %+v, %v", keeps, got, err)
 		}
 	}

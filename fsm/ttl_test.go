@@ -180,8 +180,8 @@ func TestRestore_StartsTTLsAgain(t *testing.T) {
 	for _, c := range append(pieces, restore) {
 		m.must(c)
 	}
-	if protocol, err := m.s.ProtocolUsed(); protocol != command.ProtocolExpiry || err != nil {
-		t.Errorf("the state needs protocol version %d, error %v", protocol, err)
+	if protocol := m.s.ProtocolUsed(); protocol != command.ProtocolExpiry {
+		t.Errorf("the state needs protocol version %d", protocol)
 	}
 	m.must(&command.Expire{Deadlines: m.deadlines()})
 	m.wantDeadline(time.Hour + time.Minute)

@@ -10,8 +10,8 @@ import (
 func TestACLChange_RejectsLikelyMistakes(t *testing.T) {
 	s := newLoginServer(t)
 	var root, policy bindingReply
-	s.json(&root, s.root, "PUT", "/v1/acl/binding-rule?strict", `{"AuthMethod": "k8s", "BindType": "root", "BindName": "${value.ns}/"}`)
-	s.json(&policy, s.root, "PUT", "/v1/acl/binding-rule?strict", `{"AuthMethod": "k8s", "BindType": "policy", "BindName": "team-a", "Selector": "value.ns == a"}`)
+	s.json(&root, s.root, "PUT", "/v1/acl/binding-rule?allow=none", `{"AuthMethod": "k8s", "BindType": "root", "BindName": "${value.ns}/"}`)
+	s.json(&policy, s.root, "PUT", "/v1/acl/binding-rule?allow=none", `{"AuthMethod": "k8s", "BindType": "policy", "BindName": "team-a", "Selector": "value.ns == a"}`)
 	_, id := s.token(`key_prefix "" { policy = "write" }`)
 	const management = `{"Policies": [{"Name": "global-management"}]}`
 	for _, test := range []struct {
@@ -19,21 +19,21 @@ func TestACLChange_RejectsLikelyMistakes(t *testing.T) {
 		status             int
 		text               string
 	}{
-		{"PUT", "binding-rule/" + policy.ID + "?strict", `{"BindType": "policy", "BindName": "team-a"}`, 409, "every login"},
-		{"DELETE", "binding-rule/" + root.ID + "?strict", "", 409, "root prefix"},
+		{"PUT", "binding-rule/" + policy.ID + "?allow=none", `{"BindType": "policy", "BindName": "team-a"}`, 409, "every login"},
+		{"DELETE", "binding-rule/" + root.ID + "?allow=none", "", 409, "root prefix"},
 		{"DELETE", "binding-rule/" + root.ID, "", 200, ""},
-		{"PUT", "binding-rule?strict", `{"AuthMethod": "k8s", "BindType": "policy", "BindName": "global-management"}`, 409, "every login"},
+		{"PUT", "binding-rule?allow=none", `{"AuthMethod": "k8s", "BindType": "policy", "BindName": "global-management"}`, 409, "every login"},
 		{"PUT", "policy", `{"Name": "till", "Rules": "key_prefix \"{site}/\" { policy = \"read\" }"}`, 200, ""},
-		{"PUT", "binding-rule?strict", `{"AuthMethod": "k8s", "BindType": "policy", "BindName": "till"}`, 409, "--token-scope site"},
-		{"PUT", "binding-rule?strict", `{"AuthMethod": "k8s", "BindType": "root", "BindName": "{site}/"}`, 409, "--token-scope site"},
+		{"PUT", "binding-rule?allow=none", `{"AuthMethod": "k8s", "BindType": "policy", "BindName": "till"}`, 409, "--token-scope site"},
+		{"PUT", "binding-rule?allow=none", `{"AuthMethod": "k8s", "BindType": "root", "BindName": "{site}/"}`, 409, "--token-scope site"},
 		{"PUT", "token/" + id + "/clone", `{"ExpirationTTL": "1h"}`, 400, "only its Description"},
 		{"PUT", "token/" + id + "/clone", `{"Root": "a/"}`, 400, "only its Description"},
 		{"PUT", "token/" + id + "/clone", `{"Description": "copy", "Policies": []}`, 200, ""},
 		{"PUT", "token/" + id, `null`, 400, "null"},
 		{"PUT", "token", `{"Sites": ["east"], "sites": []}`, 400, "twice"},
-		{"PUT", "token/" + acl.Anonymous + "?strict", management, 409, "anonymous"},
+		{"PUT", "token/" + acl.Anonymous + "?allow=none", management, 409, "anonymous"},
 		{"PUT", "token/" + acl.Anonymous, management, 200, ""},
-		{"PUT", "token/" + acl.Anonymous + "?strict", management, 200, ""},
+		{"PUT", "token/" + acl.Anonymous + "?allow=none", management, 200, ""},
 	} {
 		wantCode(t, test.path+test.body, ask(t, s, test.method, "/v1/acl/"+test.path, test.body, "X-Consul-Token", s.root), test.status, test.text)
 	}
@@ -70,7 +70,7 @@ func TestACLChange_ChecksFutureLogins(t *testing.T) {
 		{"PUT", grant, policy("grant", "z/", "read")},
 		{"PUT", team, policy("ns-y", "z/", "read")},
 	} {
-		wantCode(t, test.path, ask(t, s, test.method, "/v1/acl/"+test.path+"?strict", test.body, "X-Consul-Token", s.root), 409, "a login of k8s")
+		wantCode(t, test.path, ask(t, s, test.method, "/v1/acl/"+test.path+"?allow=none", test.body, "X-Consul-Token", s.root), 409, "a login of k8s")
 	}
 }
 
@@ -85,8 +85,6 @@ func TestAdministration_ReportsAndEnforcesEffects(t *testing.T) {
 		status             int
 		text               string
 	}{
-		{"PUT", "operator/safeguards", `{}`, 400, "Enforced"},
-		{"PUT", "operator/safeguards", `{"Enforced": true}`, 200, ""},
 		{"PUT", "site-policies/shop-*", `{"Prefixes": ["a/"]}`, 200, ""},
 		{"PUT", "plan/site-policies/shop-*", wider, 200, "b/{site}"},
 		{"PUT", "site-policies/shop-*", wider, 409, "allow=expose"},
@@ -95,7 +93,7 @@ func TestAdministration_ReportsAndEnforcesEffects(t *testing.T) {
 		{"GET", "acl/auth-method/k8s", "", 200, ""},
 		{"PUT", "plan/" + token, `{"Policies": []}`, 200, "lock-out"},
 		{"DELETE", token + "?allow=none", "", 409, "allow=lock-out"},
-		{"DELETE", token + "?strict", "", 200, ""}, // Consul's routes are exempt
+		{"DELETE", token, "", 200, ""}, // Consul's routes are exempt
 	} {
 		wantCode(t, test.path, ask(t, s, test.method, "/v1/"+test.path, test.body, "X-Consul-Token", s.root), test.status, test.text)
 	}

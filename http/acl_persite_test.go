@@ -75,7 +75,7 @@ func TestSitePlaceholder_GivesEachSiteItsOwnRootAndIdempotencyKeys(t *testing.T)
 	}
 	first.Key, _, _ = strings.Cut(first.Key, "@")
 	if err := authorize(first, "shop-1"); !errors.Is(err, command.ErrForbidden) {
-		t.Errorf("the idempotency key of an older edge: %v", err)
+		t.Errorf("an idempotency key without the site: %v", err)
 	}
 	if long := write(strings.Repeat("s", 63)); len(long.Key) > command.MaxOnceKey {
 		t.Errorf("the idempotency key has %d bytes", len(long.Key))
@@ -183,25 +183,6 @@ func TestSitePlaceholder_KeepsTheIdempotencyKeysOfATokenForOneSite(t *testing.T)
 	once := shop.n.proposed[0].(*command.Once)
 	if _, err := leader.Authorize(t.Context(), &provenance.Forwarded{Command: once, Site: "shop-1", Proof: &provenance.Proof{Secret: token.SecretID}}); err != nil || strings.Contains(once.Key, "@") {
 		t.Errorf("the key %s: %v", once.Key, err)
-	}
-}
-
-func TestPutToken_NamesTheEdgesThatRejectARootForEachSite(t *testing.T) {
-	s := newGuarded(t)
-	r := &fakeRegistry{edges: []command.Edge{edgeAt("shop-1.new", "n1", 1), edgeAt("shop-2.old", "n1", 1), edgeAt("depot.old", "n1", 1)}}
-	r.edges[1].Older, r.edges[2].Older = true, true
-	s.cfg.Edges = r
-	for fields, want := range map[string]string{
-		`"Root": "shops/{site}/"`:                      "shop-2.old, depot.old",
-		`"Root": "shops/{site}/", "Sites": ["shop-*"]`: "shop-2.old",
-		`"Root": "shops/{site}/", "Sites": ["shop-2"]`: "",
-		`"Root": "shops/"`:                             "",
-	} {
-		var token tokenReply
-		s.json(&token, s.root, "PUT", "/v1/acl/token", "{"+fields+"}")
-		if got := strings.Join(token.Warnings, ""); (got == "") != (want == "") || (want != "" && !strings.Contains(got, ": "+want+";")) {
-			t.Errorf("%s: got %q, want the edges %q", fields, got, want)
-		}
 	}
 }
 

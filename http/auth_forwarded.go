@@ -88,21 +88,15 @@ func (s *Server) warnOfRemoteManagement(who *acl.Identity, f *provenance.Forward
 // needsNoToken reports whether a forwarded request is exempt from the token check. A request is
 // exempt if a voter makes it on its own behalf, or if it is part of a restore that a voter has
 // authorized. The leader does not check a restore again, because the restore replaces the token
-// that started it. While f.Lenient is set, some requests that older versions forward without a
-// client identity are exempt too.
+// that started it.
 func needsNoToken(f *provenance.Forwarded) bool {
 	switch {
 	case f.Proof != nil:
 		return f.Voter && f.Proof.Restore && f.Proof.Checked
-	case f.Author != nil:
-		return false
-	case f.Action == provenance.ActionRenew, f.Action == provenance.ActionJournal:
-		// Older versions send no client identity with these actions.
-		return f.Lenient
-	case command.IsData(f.Command):
+	case f.Author != nil, f.Action == provenance.ActionRenew, f.Action == provenance.ActionJournal, command.IsData(f.Command):
 		return false
 	}
-	return f.Voter || f.Lenient
+	return f.Voter
 }
 
 // isFirstBootstrap reports whether a request creates the cluster's first token. That request needs
@@ -134,7 +128,7 @@ func (s *Server) identifyForwarded(ctx context.Context, f *provenance.Forwarded)
 		return s.tokens.Resolve(ctx, secret, nil)
 	}
 	who, err := s.tokens.ResolveAccessor(ctx, f.Author.Accessor)
-	if err != nil || f.Voter || f.Lenient {
+	if err != nil || f.Voter {
 		return who, err
 	}
 	// A client certificate cannot be forwarded. By binding the certificate's token to a site, the
@@ -167,10 +161,9 @@ func (s *Server) mayForward(ctx context.Context, who *acl.Identity, f *provenanc
 			return command.ErrForbidden.With("token with AccessorID '%s' has a root prefix, which %s has not applied", who.Accessor, f.Node)
 		}
 	}
-	// An older edge would let one site's request pass for the retry of another's, although the two
-	// have different roots.
+	// Otherwise one site's request could pass for the retry of another's, although the two have different roots.
 	if once, ok := f.Command.(*command.Once); ok && who.PerSite && !who.IsForOneSite() && !strings.HasSuffix(once.Key, idempotencySuffix(f.Site)) {
-		return command.ErrForbidden.With("token with AccessorID '%s' has %s in its root prefix, so its idempotency keys belong to one site, which %s does not support; upgrade that node",
+		return command.ErrForbidden.With("token with AccessorID '%s' has %s in its root prefix, but %s has not limited the idempotency key to its site",
 			who.Accessor, command.SitePlaceholder, f.Node)
 	}
 

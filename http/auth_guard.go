@@ -210,7 +210,7 @@ func (tok *requestToken) Identify() error {
 	if errors.Is(err, command.ErrNoLeader) {
 		return &Problem{
 			Status: nethttp.StatusInternalServerError, Code: command.ErrNoLeader.Code, reason: command.ReasonUnverifiedToken,
-			Text: command.ErrNoLeader.Message + ": this node " + command.TokenNotKnownHere + ", and cannot reach the leader to look it up",
+			Text: command.ErrNoLeader.Message + ": this node does not know the token, and cannot reach the leader to look it up",
 			Hint: "check the token; a recently created token works here once this node can reach the leader again",
 		}
 	}

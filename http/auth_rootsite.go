@@ -165,7 +165,8 @@ func (x *Exchange) checkNamedSite(named string) error {
 		return nil
 	}
 	if site := x.s.status.Status().Site; named != site {
-		return refusedHere("send the request to a node at the client's own site", "%s %.80q, and this node is at site %s", command.UsesKeysOfSite, named, site).
+		return refusedHere("send the request to a node at the client's own site",
+			"the client uses the keys of site %.80q, and this node is at site %s", named, site).
 			Because(command.ReasonOtherSite)
 	}
 	return nil

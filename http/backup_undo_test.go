@@ -13,8 +13,7 @@ func TestUndo_GuardsAPlanThatHasLeftHistory(t *testing.T) {
 		status int
 		warns  bool
 	}{
-		"PUT index=3": {409, true}, "PUT index=3&strict": {409, true}, "POST index=3&strict": {200, true},
-		"PUT index=4&strict": {200, false}, "PUT strict": {200, false},
+		"PUT index=3": {409, true}, "POST index=3": {200, true}, "PUT index=4": {200, false}, "PUT ": {200, false},
 	} {
 		method, query, _ := strings.Cut(request, " ")
 		if w := ask(t, s, method, "/v1/restore/a/?"+query, ""); w.Code != want.status || strings.Contains(w.Body.String(), warning) != want.warns {

@@ -34,26 +34,9 @@ func (x *Exchange) allowedEffects() (kinds command.EffectKinds, given bool, err 
 }
 
 // Review returns nil if a change may proceed. It calls find for the effects, unless they are not wanted. The handler
-// of a checked route must call it after it has authorized the request, before it changes anything, and outside any view.
+// of a checked route must call it after it has authorized the request, and before it changes anything.
 // The last argument lists the kinds that the request accepts through a released option, such as force.
 func (x *Exchange) Review(find func(*command.Plan) error, accepted ...command.EffectKind) error {
-	return x.ReviewIn(nil, find, accepted...)
-}
-
-// Allows reports whether the request's allow parameter names kind.
-func (x *Exchange) Allows(kind command.EffectKind) bool {
-	allowed, _, _ := x.allowedEffects()
-	return allowed.Has(kind)
-}
-
-// AsksForEffects reports whether the request is a dry run, or has the allow parameter. No released client sends either.
-func (x *Exchange) AsksForEffects() bool {
-	_, asked, _ := x.allowedEffects()
-	return asked || x.effects == onlyChecked
-}
-
-// ReviewIn is like Review, for a handler that has a consistent view open. If view is nil, it opens one when necessary.
-func (x *Exchange) ReviewIn(view command.View, find func(*command.Plan) error, accepted ...command.EffectKind) error {
 	allowed, asked, err := x.allowedEffects()
 	if err != nil || (x.effects == CheckedOnRequest && !asked) {
 		return err
@@ -64,43 +47,33 @@ func (x *Exchange) ReviewIn(view command.View, find func(*command.Plan) error, a
 	if plan.Unchecked != "" {
 		x.SetHeader("X-Holdfast-Unchecked", "true")
 	}
-	if err != nil || (len(plan.Effects) == 0 && x.effects != onlyChecked) {
+	switch {
+	case err != nil:
 		return err
-	}
-
-	readSetting := func(v command.View) error {
-		setting, err := command.ReadSafeguards(v)
-		plan.Enforced = setting.Enforced
-		return err
-	}
-	if view != nil {
-		err = readSetting(view)
-	} else {
-		o := command.ReadOptions{Mode: command.ReadStale} // A node that is behind can still write.
-		if x.effects == onlyChecked {
-			o.Mode = command.ReadConsistent
-		}
-		_, err = x.s.unguarded.Read(x.Context(), o, readSetting)
-	}
-	if err != nil {
-		return err
-	}
-
-	if x.effects == onlyChecked {
+	case x.effects == onlyChecked:
 		return &dryRunResult{plan}
+	case len(plan.Effects) == 0:
+		return nil
 	}
 
 	allowed = allowed.With(accepted...)
-	if slices.ContainsFunc(plan.Effects, func(e command.Effect) bool {
-		return !allowed.Has(e.Kind) && (asked || plan.Enforced || e.Required)
-	}) {
+	if slices.ContainsFunc(plan.Effects, func(e command.Effect) bool { return !allowed.Has(e.Kind) }) {
 		return refuseEffects(plan)
-	}
-	if unaccepted := slices.DeleteFunc(plan.Kinds(), allowed.Has); len(unaccepted) > 0 {
-		x.Log().Warn("a change has effects that its request does not accept", "method", x.Request.Method, "path", x.base, "effects", unaccepted.String())
 	}
 	x.SetHeader("X-Holdfast-Effects", plan.Kinds().String())
 	return nil
+}
+
+// Allows reports whether the request's allow parameter names kind.
+func (x *Exchange) Allows(kind command.EffectKind) bool {
+	allowed, _, _ := x.allowedEffects()
+	return allowed.Has(kind)
+}
+
+// AsksForEffects reports whether the request is a dry run, or has the allow parameter.
+func (x *Exchange) AsksForEffects() bool {
+	_, asked, _ := x.allowedEffects()
+	return asked || x.effects == onlyChecked
 }
 
 // refuseEffects returns the response to a change with effects that the request does not accept.
@@ -123,29 +96,4 @@ func KindsIf(set bool, kinds ...command.EffectKind) command.EffectKinds {
 	return kinds
 }
 
-const (
-	codeUnconfirmed = "unconfirmed"
-	hintUnconfirmed = "correct the change, or repeat it without the strict parameter"
-)
-
-// Unconfirmed is the response to a likely mistake in a request with the strict parameter.
-func Unconfirmed(warning string) error {
-	return &Problem{Status: nethttp.StatusConflict, Code: codeUnconfirmed, Text: warning, Hint: hintUnconfirmed}
-}
-
-// ReviewCostly is like Review for effects that take a comparison of stores to find. It looks for them only
-// in a dry run, or if they could stop the request.
-func (x *Exchange) ReviewCostly(find func(*command.Plan) error, accepted ...command.EffectKind) error {
-	_, wanted, err := x.allowedEffects()
-	if wanted = wanted || x.effects == onlyChecked; err == nil && !wanted {
-		_, err = x.s.unguarded.Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
-			setting, err := command.ReadSafeguards(v)
-			wanted = setting.Enforced
-			return err
-		})
-	}
-	if err != nil || !wanted {
-		return err
-	}
-	return x.Review(find, accepted...)
-}
+const codeUnconfirmed = "unconfirmed"

@@ -82,8 +82,8 @@ func TestKeyRoutes_ReportRefuseAndAcceptEffects(t *testing.T) {
 			}
 			try("", c.kinds != "none" && method != "DELETE" && path != "txn?")
 			try("&allow="+c.kinds, false)
-			storeRule(n, command.SettingSafeguards, `{"Enforced":false}`)
-			try("", false)
+			storeRule(n, "safeguards", `{"Enforced":false}`) // as the last release has stored it
+			try("", c.kinds != "none" && method != "DELETE" && path != "txn?")
 			try("&allow=none", c.kinds != "none")
 		})
 	}

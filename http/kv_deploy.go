@@ -19,9 +19,8 @@ const (
 	maxDeployBody = 32 << 20
 	// maxDeployCommas bounds the memory for decoding a body of very many tiny elements.
 	maxDeployCommas = 1 << 20
-	// maxDeployChecks limits the keys that a deploy checks one by one, and maxDeployAsTxn the operations
-	// of one that runs as a transaction.
-	maxDeployChecks, maxDeployAsTxn = 100_000, 4096
+	// maxDeployChecks limits the keys that a deploy checks one by one.
+	maxDeployChecks = 100_000
 
 	hintDeploySize = "deploy to narrower prefixes, or write the keys in several revisions with PUT /v1/bulk or holdfast kv import"
 )
@@ -31,9 +30,6 @@ var (
 		Status: nethttp.StatusConflict, Code: CodeChanged,
 		Text: "The keys under the prefix have changed, and nothing was written", Hint: "read the prefix again, and review its changes",
 	}
-	errDeployProtocol = Reworded(command.ErrCommandLevel,
-		fmt.Sprintf("This deploy needs protocol version %d, and nothing was written", command.ProtocolDeploys)).
-		Advise("finish the upgrade of all members and relays, or write the keys in several revisions with holdfast kv import")
 )
 
 // deploy is the state of one PUT /v1/deploy request.
@@ -59,13 +55,6 @@ func (s *Server) putDeploy(x *Exchange) error {
 	if err != nil {
 		return err
 	}
-	propose := func(c command.Command) (command.Result, error) {
-		if once, ok := wrapped.(*command.Once); ok {
-			planned := *once
-			planned.Command, c = c, &planned
-		}
-		return x.Propose(c)
-	}
 
 	c, effects, err := d.plan()
 	if err == nil {
@@ -80,13 +69,11 @@ func (s *Server) putDeploy(x *Exchange) error {
 		return err
 	}
 
-	res, err := propose(c)
-	if errors.Is(err, command.ErrCommandLevel) || errors.Is(err, command.ErrInvalidCommand) { // an older node cannot decode c
-		var txn *command.Txn
-		if txn, err = d.asTxn(c); err == nil {
-			res, err = propose(txn)
-		}
+	var planned command.Command = c
+	if once, ok := wrapped.(*command.Once); ok {
+		once.Command, planned = c, once
 	}
+	res, err := x.Propose(planned)
 	switch {
 	case err != nil:
 		return err
@@ -312,19 +299,4 @@ func (d *deploy) checksOfKeys(v command.View) (checks []command.TxnOp, err error
 		checks = append(checks, check)
 	}
 	return checks, err
-}
-
-// asTxn returns a transaction with the result of c, so that small prefixes can be deployed while a cluster is being upgraded.
-func (d *deploy) asTxn(c *command.Deploy) (*command.Txn, error) {
-	var checks []command.TxnOp
-	if c.If != nil {
-		if err := d.read(func(v command.View) (err error) { checks, err = d.checksOfKeys(v); return err }); err != nil {
-			return nil, err
-		}
-		checks = append(checks, command.TxnOp{Verb: command.VerbCheckTree, Key: d.prefix, Index: c.If.Revision})
-	}
-	if len(checks)+len(c.Keys.Ops) > maxDeployAsTxn {
-		return nil, errDeployProtocol
-	}
-	return &command.Txn{Ops: append(checks, c.Keys.Ops...)}, nil
 }

@@ -31,7 +31,7 @@ var (
 	paramsCheckedOnReads = ParamSet(ParamConsistent, ParamMaxStale, ParamMinIndex, ParamIndex)
 	// paramsCheckedOnWrites are rejected on all methods except GET, because ignoring them would
 	// change the meaning of the write.
-	paramsCheckedOnWrites = ParamSet(ParamFlags, ParamSeparator)
+	paramsCheckedOnWrites = ParamSet(ParamFlags, ParamSeparator, ParamStrict)
 )
 
 var (

@@ -30,8 +30,8 @@ const (
 // action on that route.
 var promisesOfRoutes = map[string]string{
 	"GET /v1/kv/*key":    blockingRead + "rev limit ~after ~If-Match",
-	"PUT /v1/kv/*key":    waitingWrite + "cas flags acquire release ttl incr min max renew If-Match If-None-Match Idempotency-Key",
-	"DELETE /v1/kv/*key": waitingWrite + "cas ~flags If-Match If-None-Match Idempotency-Key",
+	"PUT /v1/kv/*key":    waitingWrite + "cas flags acquire release ttl incr min max renew ~strict If-Match If-None-Match Idempotency-Key",
+	"DELETE /v1/kv/*key": waitingWrite + "cas ~flags ~strict If-Match If-None-Match Idempotency-Key",
 	"PUT /v1/txn":        waitingWrite + "Idempotency-Key",
 	"PUT /v1/copy":       waitingWrite,
 	"POST /v1/plan/keys": "",
@@ -165,8 +165,6 @@ var promisesOfRoutes = map[string]string{
 	"DELETE /v1/operator/join-tokens/*id":      "",
 	"GET /v1/acl/mode":                         boundedRead,
 	"PUT /v1/acl/mode":                         "",
-	"GET /v1/operator/safeguards":              boundedRead,
-	"PUT /v1/operator/safeguards":              "Idempotency-Key",
 	"GET /v1/operator/tls":                     boundedRead + "~index",
 	"PUT /v1/operator/tls":                     "Idempotency-Key",
 
@@ -311,11 +309,11 @@ func optionAsker(t *testing.T, rt route) func(option string) *httptest.ResponseR
 	s.n.snapshotFile = func(func(uint64) io.Writer) error { return nil }
 	target := strings.NewReplacer("*key", "a", "*prefix", "a", "*id", NewUUID(), ":id", "j", "*name", "n1", ":name", "home").Replace(rt.path)
 	body := cmp.Or(map[string]string{
-		"/v1/txn":                 `[{"KV": {"Verb": "set", "Key": "a"}}]`,
-		"/v1/copy":                `{"From": "a", "To": "b"}`,
-		"/v1/move":                `{"From": "a", "To": "b"}`,
-		"/v1/acl/mode":            `{"Mode": "deny"}`,
-		"/v1/operator/safeguards": `{"Enforced": false}`, "/v1/operator/tls": `{"Nodes": "optional"}`,
+		"/v1/txn":          `[{"KV": {"Verb": "set", "Key": "a"}}]`,
+		"/v1/copy":         `{"From": "a", "To": "b"}`,
+		"/v1/move":         `{"From": "a", "To": "b"}`,
+		"/v1/acl/mode":     `{"Mode": "deny"}`,
+		"/v1/operator/tls": `{"Nodes": "optional"}`,
 
 		"/v1/quotas/*prefix":  `{"MaxKeys": 1}`,
 		"/v1/schemas/*prefix": `{"Format": "int"}`,
@@ -441,7 +439,7 @@ func TestPutBulk_WaitsForJournals(t *testing.T) {
 // meaning only on its own routes.
 var paramsHarmless = paramsEverywhere | ParamSet(
 	ParamStale, ParamWait, ParamRecurse, ParamKeys, ParamCount, ParamRaw, ParamQ, ParamIn, ParamMatch, ParamSession,
-	ParamStrict, ParamID, ParamAddress, ParamSite, ParamConfirm, ParamForce, ParamAccessor, ParamPolicy, ParamRole,
+	ParamID, ParamAddress, ParamSite, ParamConfirm, ParamForce, ParamAccessor, ParamPolicy, ParamRole,
 	ParamServiceName, ParamAuthMethod, ParamPartial, ParamHeld, ParamBehind, ParamKeep, ParamMaxSteps,
 )
 

@@ -145,7 +145,6 @@ var errorTable = map[string]errorRow{
 	command.ErrNotOnEdge.Code:          {status: nethttp.StatusMisdirectedRequest},
 	command.ErrUnknownEdge.Code:        {status: nethttp.StatusNotFound},
 	command.ErrEdgeUnreachable.Code:    {status: nethttp.StatusBadGateway},
-	command.ErrEdgeTooOld.Code:         {status: nethttp.StatusConflict},
 	command.ErrNotLearner.Code:         {status: nethttp.StatusConflict},
 
 	command.ErrWrongCluster.Code:     {status: nethttp.StatusInternalServerError},

@@ -170,8 +170,6 @@ func (s *Server) routeTable() []route {
 		}},
 		{"GET", "/v1/operator/autopilot/health", s.getAutopilotHealth, RuleOperatorRead, Options{Tolerated: paramsOfConsulStatus, Edge: true}},
 		{"GET", "/v1/operator/autopilot/state", s.getAutopilotState, RuleOperatorRead, Options{Tolerated: paramsOfConsulStatus}},
-		{"GET", "/v1/operator/safeguards", SettingsHandler(getSafeguards), RuleOperatorRead, Options{Params: ParamsOfConsistency, Edge: true}},
-		{"PUT", "/v1/operator/safeguards", s.putSafeguards, RuleOperatorWrite, Options{Idempotent: true, Action: "changed whether safeguards are enforced"}},
 
 		// Sites, replicas and edges.
 		{"GET", "/v1/sites", s.getSites, RuleToken, Options{Params: ParamsOfConsistency | ParamSet(ParamIndex, ParamWait), ReadBarrier: true, Edge: true}},

@@ -70,10 +70,7 @@ func (s *Server) postLock(x *Exchange) error {
 	session.ID = id
 	fill(&session.Node, s.nodeName())
 	res, err := x.Propose(&command.Lock{Key: key, Session: id, Value: value, Keep: value == nil, Create: &session})
-	// The first code would send the client to another node. An edge gets the second from an older upstream.
-	if errors.Is(err, command.ErrCommandLevel) || errors.Is(err, command.ErrInvalidCommand) {
-		return BadRequest("Unsupported request: a member runs an older protocol version").Advise("create the session first, and then use PUT")
-	} else if err != nil {
+	if err != nil {
 		return err
 	}
 	return x.ReplyValue(res.OK)

@@ -130,11 +130,7 @@ func TestPostLock_ProposesTheSessionWithTheLock(t *testing.T) {
 }
 
 func TestPostLock_RejectsWhatTheSeparateRequestsWould(t *testing.T) {
-	n := newFakeNode()
-	n.propose = func(context.Context, command.Command) (command.Result, error) {
-		return command.Result{}, command.ErrCommandLevel
-	}
-	s := newTestServer(t, n)
+	s := newTestServer(t, newFakeNode())
 	for _, c := range []struct {
 		session, body string
 		status        int
@@ -145,7 +141,6 @@ func TestPostLock_RejectsWhatTheSeparateRequestsWould(t *testing.T) {
 		{newSessionID, `{"TTL":"1ns"}`, 500, "Invalid Session TTL"},
 		{newSessionID, `{"Name":"` + strings.Repeat("a", maxSessionBody) + `"}`, 413, sessionTooLarge},
 		{newSessionID, `{"Value":"` + base64.StdEncoding.EncodeToString(make([]byte, s.cfg.MaxValue+1)) + `"}`, 413, "Value for key"},
-		{newSessionID, "", 400, "older protocol version"},
 	} {
 		if res := ask(t, s, "POST", "/v1/lock/k?session="+c.session, c.body); res.Code != c.status || !strings.Contains(res.Body.String(), c.text) {
 			t.Errorf("%.40s: status %d: %s", c.body, res.Code, res.Body)

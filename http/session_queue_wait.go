@@ -68,7 +68,7 @@ func (w *lockWaiter) attempt() (held, again bool, err error) {
 	if first {
 		w.unlist = x.noteWaiter(c.Key, c.Session)
 	}
-	// Only a short wait ends with a withdrawal, because that rules out a downgrade.
+	// A longer wait needs no withdrawal, because the waiter is no longer fresh at its end.
 	withdraws, end := first && w.wait < command.LockFreshness, x.start.Add(w.wait)
 	x.pending = pending{deadline: end, left: left}
 	w.fresh = res.Queued || res.Fresh

@@ -115,7 +115,7 @@ func (x *Exchange) claimConnection() error {
 	}
 	x.SetHeader("Retry-After", "1")
 	return &Problem{
-		Status: nethttp.StatusTooManyRequests, Code: codeTooManyConns,
+		Status: nethttp.StatusTooManyRequests, Code: codeTooManyConns, reason: command.ReasonOverShare,
 		Text: "too many connections: " + command.OverShare + " at this node", Hint: "close or reuse connections, or use another node",
 	}
 }

@@ -101,7 +101,7 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		return n.stack.Tracer.AnswerTraceEntry(ctx, req)
 	case peerproto.MethodTerm:
 		return n.stack.Reads.AnswerTerm(), nil
-	case peerproto.MethodReadIndex, peerproto.MethodLeaseIndex:
+	case peerproto.MethodReadIndex:
 		return n.stack.Reads.AnswerIndex(ctx, from.ID)
 	case peerproto.MethodProbe:
 		return core.Serve(req, func(r core.Report) ([]byte, error) { return n.stack.Prober.AnswerProbe(ctx, from.ID, r) })
@@ -208,6 +208,6 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		if serve := n.handlers[method]; serve != nil {
 			return serve(ctx, from, req)
 		}
-		return nil, fmt.Errorf("this version of holdfast %s %d", command.UnsupportedMethod, method)
+		return nil, fmt.Errorf("this version of holdfast does not support peer method %d", method)
 	}
 }

@@ -279,12 +279,6 @@ func (r *restorer) complete(b *Batch) (err error) {
 		}
 	}()
 	r.deriveMeta(&b.meta)
-	// The restored state has no queues, but the log may still have their commands.
-	if _, used, err := b.Get(QueuesUsed); err != nil {
-		return err
-	} else if used {
-		r.meta.Protocol = max(r.meta.Protocol, command.ProtocolQueues)
-	}
 	r.out.Limiter = statefile.RateLimiter{}
 	r.out.Start()
 	if err := r.addRestoreRevision(b); err != nil {
@@ -405,9 +399,6 @@ func (b *Batch) keptSpaces() []string {
 	}
 	return []string{SpaceRemoved}
 }
-
-// HasResults reports whether the state stores the result of any write with an idempotency key.
-func (s *State) HasResults() bool { return s.current.Load().meta.OnceBytes > 0 }
 
 // addRestoreRevision writes the restore's own revision, with which the new history begins.
 func (r *restorer) addRestoreRevision(b *Batch) error {

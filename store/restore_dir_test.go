@@ -56,7 +56,7 @@ func TestRestoreDir_TakesDataAndLeavesTheOldCluster(t *testing.T) {
 	restored := map[string]bool{
 		"acl/token/a": true, command.SettingsOfLockouts + "east": true, command.SettingsOfEdges + "shop": true,
 		command.SettingsOfEdges + "n1": false, command.SettingTLS: false, command.SettingBackup: false,
-		command.SettingMirrors: false, command.SettingProofsRequired: true,
+		command.SettingMirrors: false,
 	}
 	inOneEntry(t, from, func(b *Batch) {
 		for name := range restored {

@@ -31,14 +31,6 @@ func TestRebuiltRevision_PassesEarlierRebuilds(t *testing.T) {
 	}
 }
 
-func TestProtocolOfSetting_PreventsADowngradeDuringAnIndefinitePause(t *testing.T) {
-	for length, want := range map[time.Duration]uint32{0: command.ProtocolFirstRelease, time.Minute: command.ProtocolFirstRelease, command.IndefinitePause: command.ProtocolFleets} {
-		if got := protocolOfSetting(command.Setting{Name: command.SettingLockPause, Value: restore.LockPauseRecord(command.LockPause{Length: length}).Value}); got != want {
-			t.Errorf("a pause of %v needs protocol version %d, want %d", length, got, want)
-		}
-	}
-}
-
 func TestRecovery_PassesALostAdvance(t *testing.T) {
 	saved := time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
 	for _, start := range []uint64{0, restore.RebuiltRevision(15, saved, saved)} { // behind the clock, and ahead of it

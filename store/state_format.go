@@ -8,13 +8,12 @@ import (
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
-// Builds below command.ProtocolFleets can decode the settings of that protocol version, but would misread them
-// and expose keys. The leader's check of a member's protocol version does not help if the leader itself is
-// downgraded. Each file that has such a setting therefore gets a format that those builds reject.
+// The leader's check of a member's protocol version does not help if the leader itself is downgraded. A state
+// that follows newer rules than those of the last release therefore gets a format which that release rejects.
 
-// raisesFormat reports whether a change of the metadata gives the state file schema.FleetsFormat or a later one.
+// raisesFormat reports whether a change of the metadata gives the state file schema.RaisedFormat.
 func raisesFormat(was, now *schema.Meta) bool {
-	return was.Protocol < now.Protocol && now.Protocol >= command.ProtocolFleets
+	return was.Protocol <= command.MinProtocol && now.Protocol > command.MinProtocol
 }
 
 // flushFormatLimit is the timeout of flushFormat. A flush can be stalled by a full disk or a corrupt
@@ -23,7 +22,7 @@ const flushFormatLimit = 5 * time.Second
 
 // flushFormat waits until the state file has the format that the published changes require, so that
 // no client is told of their success earlier. Until then an older build opens the file, and fails only
-// when it reaches the changes in the Raft log (see logentry.RequireProtocol).
+// when it reaches the changes in the Raft log.
 func (s *State) flushFormat() {
 	if s.readOnly {
 		return

@@ -37,24 +37,31 @@ func putWithTTL(t *testing.T, s *State, key string) {
 	})
 }
 
-func TestFormat_IsRaisedBeforeAFleetSettingIsAcknowledged(t *testing.T) {
+func useProtocol(t *testing.T, s *State, protocol uint32) {
+	inOneEntry(t, s, func(b *Batch) {
+		b.UseProtocol(protocol)
+		b.Put(command.Record{Key: "a", CreateRevision: b.NextRevision()})
+	})
+}
+
+func TestFormat_IsRaisedBeforeNewRulesApply(t *testing.T) {
 	s := openTestState(t, StateConfig{BufferAge: time.Hour})
-	putKey(t, s, policyKey, `{"Rules":"key_prefix \"{site}/\" { policy = \"deny\" }"}`)
-	putKey(t, s, command.SettingsOfSiteLabels+"shop", "a user key")
+	useProtocol(t, s, command.MinProtocol)
 	mustFlush(t, s)
-	wantStoredFormat(t, "without such a setting", s, schema.Format)
-	putKey(t, s, policyKey, perSitePolicy)
-	wantStoredFormat(t, "after the write", s, schema.FleetsFormat)
+	wantStoredFormat(t, "under the rules of the last release", s, schema.ReleasedFormat)
+	useProtocol(t, s, command.Protocol)
+	wantStoredFormat(t, "under newer rules", s, schema.RaisedFormat)
 	s = reopen(t, s)
-	deleteKey(t, s, policyKey)
+	useProtocol(t, s, command.MinProtocol)
+	restoreInto(t, s, snapshotOf(t, someState(t)))
 	mustFlush(t, s)
-	wantStoredFormat(t, "after the setting was deleted", s, schema.FleetsFormat)
+	wantStoredFormat(t, "after an older command and a restore", s, schema.RaisedFormat)
 }
 
 func TestFormat_IsRaisedByStateTransfers(t *testing.T) {
 	from, to := twins(t)
-	putKey(t, from, policyKey, perSitePolicy)
-	wantStoredFormat(t, "after a full transfer", viaFullTransfer(t, from), schema.FleetsFormat)
+	useProtocol(t, from, command.Protocol)
+	wantStoredFormat(t, "after a full transfer", viaFullTransfer(t, from), schema.RaisedFormat)
 
 	// A directory in its place makes any attempt to save the delta beside the state file fail.
 	saved := filepath.Join(to.cfg.Dir, datadir.DeltaFile)
@@ -65,25 +72,27 @@ func TestFormat_IsRaisedByStateTransfers(t *testing.T) {
 	if st := syncState(t, from, to); st.Kind != command.CopyDelta {
 		t.Fatalf("the transfer is not incremental: %+v", st)
 	}
-	wantStoredFormat(t, "after an incremental transfer", to, schema.FleetsFormat)
+	wantStoredFormat(t, "after an incremental transfer", to, schema.RaisedFormat)
 	wantSame(t, from, to)
 }
 
 func TestFormat_OfSnapshotFilesAndRestoredStates(t *testing.T) {
 	from := someState(t)
-	check := func(when string, snapshotWant, stateWant int) {
+	check := func(when string, snapshotWant int, protocolWant uint32) {
 		t.Helper()
 		snapshot, to := snapshotOf(t, from), someState(t)
 		if info, _, err := snapfile.Check(bytes.NewReader(snapshot), t.TempDir()); err != nil || info.Format != snapshotWant {
 			t.Errorf("%s: the snapshot file has format %d, want %d (error: %v)", when, info.Format, snapshotWant, err)
 		}
 		restoreInto(t, to, snapshot)
-		wantStoredFormat(t, when, to, stateWant)
+		if got := to.ProtocolUsed(); got != protocolWant {
+			t.Errorf("%s: the restored state follows protocol version %d, want %d", when, got, protocolWant)
+		}
 	}
-	check("with neither", snapfile.Format, schema.Format)
+	check("with neither", snapfile.Format, 0)
 	putKey(t, from, policyKey, perSitePolicy)
 	putWithTTL(t, from, "later") // a later record must not lower the formats
-	check("with a fleet setting and a TTL", snapfile.FleetsFormat, schema.FleetsFormat)
+	check("with a fleet setting and a TTL", snapfile.FleetsFormat, command.ProtocolFleets)
 	deleteKey(t, from, policyKey)
-	check("with only a TTL left", snapfile.ExpiryFormat, schema.ExpiryFormat)
+	check("with only a TTL left", snapfile.ExpiryFormat, command.ProtocolExpiry)
 }

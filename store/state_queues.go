@@ -24,8 +24,7 @@ const (
 	SpaceDeadlines = schema.SystemSpace + "a/"
 	// SpaceRetained holds the locks that sessions keep although their keys were deleted.
 	SpaceRetained = schema.SystemSpace + "o/"
-	// QueuesUsed names an empty record that exists once the log has had a command that needs
-	// command.ProtocolQueues.
+	// QueuesUsed names an empty record that exists once the log has had a command for the queues of locks.
 	QueuesUsed = schema.SystemSpace + "u/queues"
 )
 

@@ -184,7 +184,7 @@ func (v *View) exists(key string) (bool, error) {
 }
 
 // Protocol returns the lowest protocol version that any member supports, or 0 if there are no members. A member
-// below command.MinProtocol does not count, because it gets no entries until it is upgraded.
+// below command.MinProtocol gets no entries until it is upgraded, and counts as having that version.
 func (s *State) Protocol() uint32 {
 	members := s.current.Load().members
 	if len(members) == 0 {
@@ -197,39 +197,8 @@ func (s *State) Protocol() uint32 {
 	return max(protocol, command.MinProtocol)
 }
 
-// ProtocolUsed returns the protocol version that the state's contents require. That is the version of the
-// first release unless Batch.UseProtocol has recorded a higher one, the cluster has used lock queues, or
-// the state has changes with an author or a setting for which protocolOfSetting returns a higher version.
-func (s *State) ProtocolUsed() (uint32, error) {
-	// This fails to compile when command.Protocol is raised. Add the new protocol version to the table of settings, or a
-	// member could be downgraded to a version that cannot read the state.
-	const _ = uint(command.ProtocolDeploys - command.Protocol)
-	meta := s.current.Load().meta
-	used := max(meta.Protocol, command.ProtocolFirstRelease)
-	if meta.Authored {
-		used = max(used, command.ProtocolTokens)
-	}
-	v, err := s.view()
-	if err != nil {
-		return 0, err
-	}
-	defer v.Close()
-	if queues, err := v.exists(QueuesUsed); err != nil {
-		return 0, err
-	} else if queues {
-		used = max(used, command.ProtocolQueues)
-	}
-	err = v.Settings("", "", func(s command.Setting) bool {
-		used = max(used, protocolOfSetting(s))
-		return used < command.Protocol
-	})
-	return used, err
-}
-
-// protocolOfSetting returns the lowest protocol version at which members honor a setting.
-func protocolOfSetting(s command.Setting) uint32 {
-	return command.RulesOfSetting(s.Name).Protocol(s.Value)
-}
+// ProtocolUsed returns the protocol version whose rules the state follows; see Batch.UseProtocol.
+func (s *State) ProtocolUsed() uint32 { return s.current.Load().meta.Protocol }
 
 // SpaceCursors holds each mirror's cursor under the mirror's ID. Cursors are not settings, because
 // they change with every write of their mirror, and because a restore replaces the keys and must

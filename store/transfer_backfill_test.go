@@ -159,7 +159,7 @@ func TestBackfill_CompletesReplicaThatGotCurrentStateFirst(t *testing.T) {
 			if few, all := to.Stats().HistoryRecords, from.Stats().HistoryRecords; few*4 > all {
 				t.Errorf("%d of %d changes came first", few, all)
 			}
-			if got := formatOf(t, to); got != schema.ExtendedFormat || schema.CheckFormat(got) == nil {
+			if got := formatOf(t, to); got != schema.ReleasedFormat || schema.CheckFormat(got) == nil {
 				t.Errorf("a build that knows nothing of it takes a file of format %d for whole", got)
 			}
 			same := func(to *State) {
@@ -189,9 +189,6 @@ func TestBackfill_CompletesReplicaThatGotCurrentStateFirst(t *testing.T) {
 			same(to)
 
 			backfill(t, from, to)
-			if got := formatOf(t, to); got != schema.Format {
-				t.Errorf("a whole file has format %d", got)
-			}
 			wantSame(t, from, to)
 			wantNoCorruption(t, to)
 			to = reopen(t, to)
@@ -550,8 +547,8 @@ func TestBackfill_NeedsNoPeerOnceFloorIsCompacted(t *testing.T) {
 	if err := to.Backfill(t.Context(), nil); err != nil { // contacts no peer
 		t.Fatal(err)
 	}
-	if got := formatOf(t, to); !to.Backfilled() || got != schema.Format {
-		t.Errorf("the file has format %d", got)
+	if !to.Backfilled() {
+		t.Error("the history is incomplete")
 	}
 	wantSame(t, from, to)
 	wantNoCorruption(t, to)

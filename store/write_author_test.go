@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // authorsOf lists the authors of a key's changes, newest first.
@@ -78,22 +77,4 @@ func TestKeyHistory_KeepsAuthors(t *testing.T) {
 		t.Errorf("what is left after a compaction was changed by %s", got)
 	}
 	wantNoCorruption(t, s)
-}
-
-// The first release would treat a change with an author as corrupt.
-func TestFormat_IsExtendedOnlyOnceChangesHaveAuthors(t *testing.T) {
-	s := openTestState(t, StateConfig{})
-	putKey(t, s, "a", "1")
-	if got := formatOf(t, s); got != schema.Format {
-		t.Errorf("a state without authors is of format %d", got)
-	}
-	putBy(t, s, "ann", "a", "2")
-	if got := formatOf(t, s); got != schema.ExtendedFormat {
-		t.Errorf("a state with an author is of format %d", got)
-	}
-	s = reopen(t, s)
-	putKey(t, s, "a", "3")
-	if got := formatOf(t, s); got != schema.ExtendedFormat {
-		t.Errorf("later it is of format %d", got)
-	}
 }

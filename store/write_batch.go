@@ -418,21 +418,12 @@ func countData(m *schema.Meta, key string, keys, bytes int) {
 	}
 }
 
-// UseProtocol records that the log has had a command of the given protocol version, so that no member is
-// downgraded to a version that cannot read the log or the state.
-func (b *Batch) UseProtocol(protocol uint32) {
-	if protocol >= command.ProtocolExpiry { // State.ProtocolUsed infers the lower protocol versions from the data
-		b.meta.Protocol = max(b.meta.Protocol, protocol)
-	}
-}
+// UseProtocol begins the rules of a protocol version, unless the state already follows those of a higher one.
+func (b *Batch) UseProtocol(protocol uint32) { b.meta.Protocol = max(b.meta.Protocol, protocol) }
 
-// HasUsedProtocol reports whether UseProtocol has recorded the given protocol version or a higher one.
+// HasUsedProtocol reports whether UseProtocol has recorded the given protocol version or a higher one. A leader
+// begins its term at command.MinProtocol, so the rules of lower versions serve only to replay old entries.
 func (b *Batch) HasUsedProtocol(protocol uint32) bool { return b.meta.Protocol >= protocol }
-
-// HasUsedProtocol is like Batch.HasUsedProtocol for the committed state.
-func (s *State) HasUsedProtocol(protocol uint32) bool {
-	return s.current.Load().meta.Protocol >= protocol
-}
 
 // OnceBytes returns the total size of the records under SpaceOnce.
 func (b *Batch) OnceBytes() uint64 { return b.meta.OnceBytes }
@@ -518,7 +509,6 @@ func (b *Batch) change(c schema.Change) *schema.Change {
 	a.keep(p.Encode(a.reserve(size), schema.Header{
 		Stamp: b.meta.Stamp, Wall: b.meta.Wall, Changes: b.meta.Changes, Bytes: b.meta.ChangeBytes,
 	}, b.author))
-	b.meta.Authored = b.meta.Authored || len(b.author) > 0
 	replaced := b.top.add(p)
 	if b.quotas.enforcing {
 		b.quotas.replaced = append(b.quotas.replaced, replaced)

@@ -94,7 +94,7 @@ func (w *world) startVoters() (leader *harness.Node) {
 	for _, n := range w.Voters() {
 		w.WaitReady(n)
 	}
-	w.Wait(deadline, "the management token works", func() bool { return w.admin("operator", "safeguards", "enforce").Run() == nil })
+	w.Wait(deadline, "the management token works", func() bool { return w.admin("acl", "token", "list").Run() == nil })
 	w.Wait(deadline, "a voter leads", func() bool {
 		leader = w.leader()
 		return leader != nil

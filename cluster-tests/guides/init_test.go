@@ -136,6 +136,7 @@ eventually add --renew s2
 
 func TestInitAdd_GrowsAndReplacesVoters(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	t.Parallel()
 	runInitScript(t, `
 add() { holdfast init add --out cluster "$@" && . cluster/admin.env; }
@@ -185,6 +186,7 @@ eventually healthy
 
 func TestInit_AppliesTheTokenAndTheBackupOnlyOnce(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	t.Parallel()
 	create, _, _, _ := runAClusterSteps(t)
 	runInitScript(t, create+`
@@ -246,7 +248,8 @@ eventually healthy
 crash n1 n2 n3
 rm -r "$top"/hosts/*/data
 sed -i.old '/^initial-/d' cluster/n?/holdfast.yaml
-HOLDFAST_STRICT=false start n1 n2 n3
+for n in n1 n2 n3; do echo 'strict: false' >> cluster/$n/holdfast.yaml; done
+start n1 n2 n3
 eventually bootstrap > temporary.json
 temporary=$(field SecretID < temporary.json)
 HOLDFAST_TOKEN=$temporary eventually holdfast operator tls required

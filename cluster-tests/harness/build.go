@@ -5,10 +5,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/testutil/releases"
 )
 
 // root is the module's directory, as seen from a package of cluster tests.
@@ -59,6 +62,12 @@ func Release(t testing.TB, commit string) string {
 		t.Fatal(err)
 	}
 	return path
+}
+
+// lacksStrictFlag reports whether program is a Release from before the last one.
+func lacksStrictFlag(program string) bool {
+	commit, _, _ := strings.Cut(filepath.Base(filepath.Dir(program)), "-")
+	return slices.ContainsFunc(releases.All, func(r releases.Release) bool { return r.Commit == commit && r != releases.Last() })
 }
 
 // withOutput calls build with the path of the named binary in bin/test, and returns that path. All

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -67,6 +68,9 @@ func (c *Cluster) Launch(n *Node) error {
 	}
 	fmt.Fprintf(log, "--- start: %s\n", strings.Join(n.Args, " "))
 	program, args := cmp.Or(n.Bin, c.Bin), n.Args
+	if n.ended == nil && n.Role == command.RoleVoter && !lacksStrictFlag(program) {
+		args = append(slices.Clip(args), "--strict=false") // saves the wait for an earlier cluster, at the first start only
+	}
 	if c.Lab != nil {
 		program, args = c.Lab.Command(n.Name, program, args) // a wrapper that execs the binary
 	}
@@ -78,9 +82,6 @@ func (c *Cluster) Launch(n *Node) error {
 	env, err := c.agentEnv(n)
 	if err != nil {
 		return errors.Join(err, log.Close())
-	}
-	if n.ended == nil && n.Role == command.RoleVoter {
-		env = append(env, "HOLDFAST_STRICT=false") // saves the wait for an earlier cluster, at the first start only
 	}
 	cmd.Env = append(os.Environ(), env...)
 	if c.Lab != nil { // Earlier releases would reject the flag, but ignore the variable.

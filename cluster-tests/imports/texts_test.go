@@ -14,7 +14,7 @@ const message = `\.(Error|Detail|Message|Hint|Problem|Degraded|NotReady|NotReady
 
 // mayMatchMessages lists the files that translate the texts of a source that has no codes.
 var mayMatchMessages = map[string]string{
-	"command/matched_texts.go":                "released nodes",
+	"command/matched_texts.go":                "stored texts",
 	"http/request_decode.go":                  "encoding/json",
 	"feature/delivery/document/json.go":       "encoding/json",
 	"cmd/holdfast/cli/cliutil/errors.go":      "the alerts of crypto/tls",

@@ -61,12 +61,12 @@ func TestBackup_AbsenceIsReported(t *testing.T) {
 	l := clitest.NewNode(t)
 	clitest.StartNodeWithKeys(t, l, "a")
 	clitest.WantLine(t, "backup status", 1, "has no backup")
-	if r := clitest.Run(t, "", "backup", "status", "--strict"); r.Status != 1 {
+	if r := clitest.Run(t, "", "backup", "status"); r.Status != 1 {
 		t.Errorf("%+v", r)
 	}
 	dir, copied := filepath.Join(filepath.Dir(l.Config.DataDir), "backup"), t.TempDir()
 	clitest.Succeed(t, "backup", "set", "--to", dir)
-	clitest.Succeed(t, "backup", "journal", "verify", dir, "--strict")
+	clitest.Succeed(t, "backup", "journal", "verify", dir)
 
 	bases, _ := filepath.Glob(filepath.Join(dir, "*.base"))
 	if err := os.Link(bases[0], filepath.Join(copied, filepath.Base(bases[0]))); err != nil {
@@ -80,7 +80,7 @@ func TestBackup_AbsenceIsReported(t *testing.T) {
 			t.Errorf("%q: %+v", args, r)
 		}
 	}
-	if r := clitest.Run(t, "", "backup", "journal", "verify", copied, "--strict"); r.Status != 1 {
+	if r := clitest.Run(t, "", "backup", "journal", "verify", copied); r.Status != 1 {
 		t.Errorf("%+v", r)
 	}
 	for _, line := range []string{"backup journal verify ", "restore --yes --from ", "restore -o " + filepath.Join(t.TempDir(), "file") + " --from "} {

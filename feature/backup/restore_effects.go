@@ -120,10 +120,7 @@ func (r *restoration) replacedKeys(mode, saved command.ACLMode) error {
 			return err
 		}
 	}
-	kept := uint64(len(r.keys))
-	if r.prefix == "" { // Released scripts may restore a prefix whose keys were all renamed.
-		kept, err = r.keptKeys(current)
-	}
+	kept, err := r.keptKeys(current)
 	if err == nil && current > 2*kept {
 		r.plan.Add(command.Effect{
 			Kind: command.EffectMassDelete, Count: int(current - kept),

@@ -37,10 +37,9 @@ func TestJournal_IsNotStoppedByMistake(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer writer.Close()
-	if _, err := writer.AckJournal(t.Context(), "j", command.JournalAck{Location: "/journal"}); err != nil { // as an old release does
+	if _, err := writer.AckJournal(t.Context(), "j", command.JournalAck{Location: "/journal"}); err != nil {
 		t.Fatal(err)
 	}
-	clitest.WantLine(t, "backup require t/ --journaled j", 1, "older release")
 	clitest.WantLine(t, "snapshot restore before --yes", 1, "--allow weaken-backup")
 	clitest.WantLine(t, "snapshot restore weak --yes", 1, "--allow weaken-backup")
 	clitest.SucceedLines(t, "snapshot restore strong --yes", "snapshot restore before --yes --allow weaken-backup")

@@ -43,7 +43,7 @@ type api struct {
 
 var (
 	paramsOfRestore = http.ParamsOfWaits | http.ParamSet(
-		http.ParamIndex, http.ParamForce, http.ParamMaxSteps, http.ParamStrict, http.ParamAuthor, http.ParamFirstRev, http.ParamLastRev,
+		http.ParamIndex, http.ParamForce, http.ParamMaxSteps, http.ParamAuthor, http.ParamFirstRev, http.ParamLastRev,
 	)
 	paramsOfUndo = paramsOfRestore | http.ParamsOfSelection | http.ParamSet(http.ParamAt, http.ParamRev, http.ParamChange)
 )
@@ -67,7 +67,7 @@ func AddRoutes(s *http.Server, backend Backend) {
 	s.Handle("GET", "/v1/backup", a.getBackup, http.RuleOperatorRead, http.Options{Params: http.ParamsOfConsistency, ReadBarrier: true})
 	s.Handle("PUT", "/v1/backup", a.putBackup, http.RuleACLWrite, http.Options{
 		Effects:    http.AlwaysChecked,
-		Params:     http.ParamSet(http.ParamStrict, http.ParamCAS),
+		Params:     http.ParamSet(http.ParamCAS),
 		Idempotent: true,
 		Action:     http.LoggedElsewhere,
 	})

@@ -181,7 +181,7 @@ func (a *api) putBackup(x *http.Exchange) error {
 	if err := x.Review(func(p *command.Plan) error {
 		p.Add(overridden...)
 		for _, text := range warnings {
-			p.Add(command.Effect{Kind: command.EffectWeakenBackup, Summary: text, Required: true})
+			p.Add(command.Effect{Kind: command.EffectWeakenBackup, Summary: text})
 		}
 		return nil
 	}, accepted...); err != nil {
@@ -205,7 +205,7 @@ func (a *api) checkBackupSettings(x *http.Exchange, settings *command.BackupSett
 	}
 	settings.Override = true
 	reason := cmp.Or(errors.Unwrap(conflict), conflict) // without its remedy
-	return []command.Effect{{Kind: command.EffectWeakenBackup, Summary: reason.Error(), Required: true}}, a.backend.CheckSettings(x.Context(), settings)
+	return []command.Effect{{Kind: command.EffectWeakenBackup, Summary: reason.Error()}}, a.backend.CheckSettings(x.Context(), settings)
 }
 
 func (a *api) deleteBackup(x *http.Exchange) error {

@@ -13,12 +13,11 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-func startEnforced(t *testing.T) *client.Client {
+func startWithKeys(t *testing.T) *client.Client {
 	t.Helper()
 	t.Chdir(t.TempDir())
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a", "db/a")
 	address := os.Getenv("HOLDFAST_HTTP_ADDR")
-	clitest.Enforce(t, address)
 	c, err := client.New(client.Config{Addresses: []string{address}})
 	if err != nil {
 		t.Fatal(err)
@@ -28,7 +27,7 @@ func startEnforced(t *testing.T) *client.Client {
 }
 
 func TestRoutes_ReportRefuseAndAcceptEffects(t *testing.T) {
-	c := startEnforced(t)
+	c := startWithKeys(t)
 	clitest.SucceedLines(t, "snapshot save s.snap", "backup set --to "+t.TempDir())
 	file := func() *bytes.Reader { return bytes.NewReader(clitest.ContentsOf("s.snap")) }
 	undo := func(ctx context.Context, prefix string, o client.UndoOptions) error {
@@ -71,7 +70,7 @@ func TestRoutes_ReportRefuseAndAcceptEffects(t *testing.T) {
 }
 
 func TestRestore_OrdinaryUseHasNoEffect(t *testing.T) {
-	startEnforced(t)
+	startWithKeys(t)
 	clitest.WantNoWarning(t, "kv put app/a good", "snapshot save s.snap", "snapshot save s.snap",
 		"kv put new/a 1", "kv put new/b 1", "undo new/ --first-rev 2 --yes",
 		"kv put app/a bad", "restore --from s.snap --prefix app/ --yes", "kv put app/a bad", "restore --from s.snap --yes")
@@ -79,7 +78,7 @@ func TestRestore_OrdinaryUseHasNoEffect(t *testing.T) {
 }
 
 func TestBackup_WeakeningNeedsAllow(t *testing.T) {
-	startEnforced(t)
+	startWithKeys(t)
 	clitest.SucceedLines(t, "backup set --to "+t.TempDir(), "backup require app/", "backup require app/ --wait 9s")
 	for _, line := range []string{"backup set --keep 2d --wait 0", "backup require app/ --remove"} {
 		clitest.WantLine(t, line, 1, "--allow weaken-backup")

@@ -32,9 +32,9 @@ func (s *Service) Journals(ctx context.Context) ([]command.Journal, error) {
 	return all, err
 }
 
-// isOutdated reports whether the writer of j is too old for the current journal format.
+// isOutdated reports whether the writer of j is older than the last release.
 func (s *Service) isOutdated(j *command.Journal) bool {
-	return j.Location != "" && j.Name != command.BackupJournal && j.Level < command.ProtocolFleets
+	return j.Location != "" && j.Name != command.BackupJournal && j.Level < command.MinProtocol
 }
 
 // Backup returns the status of the backup as last reported to the leader, and the intervals that
@@ -93,7 +93,7 @@ func (s *Service) addWriter(ctx context.Context, b *command.Backup) error {
 	if json.Unmarshal(leases[i].Report, &r) != nil || r.Settings == nil || !sameSettings(*r.Settings, *b.Settings) {
 		return nil
 	}
-	if r.Settings.Updated.IsZero() || r.Settings.Updated.Equal(b.Settings.Updated) { // earlier releases do not report Updated
+	if r.Settings.Updated.Equal(b.Settings.Updated) {
 		b.Check = r.Check
 	}
 	return nil

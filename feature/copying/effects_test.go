@@ -92,7 +92,7 @@ func TestJobs_GuardATargetWhoseSourceWasRebuilt(t *testing.T) {
 	clitest.SucceedLines(t, mirror+b+" --allow overwrite")
 }
 
-func TestJobs_NeedTheirEffectsAllowedIfEnforced(t *testing.T) {
+func TestJobs_NeedTheirEffectsAllowed(t *testing.T) {
 	clitest.StartInDirWithACLs(t, "secret/k", "one/a", "many/a", "many/b", "many/c", "more/a", "more/b", "more/c", "kept/a", "app/a", "apple/a")
 	clitest.Run(t, `key_prefix "public/" {policy="read"}`, "acl", "policy", "put", "public", "-")
 	clitest.SucceedLines(t, "acl token update anonymous --policy public --allow expose", "kv put --ttl 1h ttl/a 1")
@@ -116,7 +116,7 @@ func TestJobs_NeedTheirEffectsAllowedIfEnforced(t *testing.T) {
 		"kv put one/a 2", "copy send one/ --to here/three/ --mode repair", "kv put one/a 3", "copy send one/ --to here/three/ --mode repair", "copy jobs end m")
 }
 
-func TestJobRoutes_RefuseEffectsIfEnforced(t *testing.T) {
+func TestJobRoutes_RefuseEffects(t *testing.T) {
 	source := startMigration(t)
 	for _, id := range []string{"a-release", "end", "switch"} {
 		clitest.Succeed(t, "migrate", "from", "consul://"+source+"/m/", "--id", id, "--prefix", id+"/")

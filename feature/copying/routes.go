@@ -25,7 +25,7 @@ func AddRoutes(s *http.Server, jobs Jobs, cfg Config) {
 	s.Handle("PUT", "/v1/move", putMove, http.RuleData, http.Options{Params: http.ParamsOfWaits, Edge: true, Effects: http.AlwaysChecked})
 
 	// Jobs between clusters. Creating a job requires operator:write, because a job makes nodes
-	// connect to any address that it names. The parameter strict is accepted, but its checks are always made.
+	// connect to any address that it names.
 	s.Handle("GET", jobsPath, a.jobHandler((*jobRequest).list), http.RuleOperatorRead, http.Options{Params: http.ParamsOfConsistency, ReadBarrier: true})
 	s.Handle("POST", jobsPath, a.jobHandler((*jobRequest).create), http.RuleOperatorWrite, http.Options{
 		Effects: http.AlwaysChecked, Action: http.LoggedElsewhere,
@@ -33,7 +33,7 @@ func AddRoutes(s *http.Server, jobs Jobs, cfg Config) {
 	s.Handle("GET", "/v1/jobs/:id", a.jobHandler((*jobRequest).get), http.RuleOperatorRead, http.Options{Params: http.ParamsOfConsistency, ReadBarrier: true})
 	s.Handle("DELETE", "/v1/jobs/:id", a.jobHandler((*jobRequest).end), http.RuleOperatorWrite, http.Options{
 		Effects: http.AlwaysChecked,
-		Params:  http.ParamSet(http.ParamForce, http.ParamStrict),
+		Params:  http.ParamSet(http.ParamForce),
 		Action:  http.LoggedElsewhere,
 	})
 	s.Handle("GET", "/v1/jobs/:id/results", a.jobHandler((*jobRequest).results), http.RuleOperatorRead, http.Options{
@@ -43,13 +43,12 @@ func AddRoutes(s *http.Server, jobs Jobs, cfg Config) {
 	s.Handle("PUT", "/v1/jobs/:id/resume", a.jobHandler((*jobRequest).resume), http.RuleOperatorWrite, http.Options{Action: http.LoggedElsewhere})
 	s.Handle("PUT", "/v1/jobs/:id/switch", a.jobHandler((*jobRequest).switchOver), http.RuleOperatorWrite, http.Options{
 		Effects: http.AlwaysChecked,
-		Params:  http.ParamSet(http.ParamForce, http.ParamStrict),
+		Params:  http.ParamSet(http.ParamForce),
 		Action:  "started switching a mirror over to its target",
 	})
 	s.Handle("GET", "/v1/mirrors", a.getMirrors, http.RuleOperatorRead, http.Options{Params: http.ParamsOfConsistency})
 	s.Handle("DELETE", "/v1/mirrors/*id", a.deleteMirror, http.RuleOperatorWrite, http.Options{
 		Effects: http.AlwaysChecked,
-		Params:  http.ParamSet(http.ParamStrict),
 		Action:  "detached a mirror; its keys are now writable",
 	})
 	s.Handle("POST", remotecopy.Path, a.postRemoteCopy, http.RuleData, http.Options{})

@@ -44,9 +44,6 @@ func (a api) getEdgeStatus(x *http.Exchange) error {
 // getEdgeReach serves GET /v1/edges/NAME/reach.
 func (a api) getEdgeReach(x *http.Exchange) error {
 	result, err := a.inspectEdge(x, edgeinfo.EdgeInquiry{Reach: true})
-	if err == nil && result.Reach.Follows == nil {
-		err = command.ErrEdgeTooOld.With("%s, or a node on the way to it, runs an older version", x.EdgeName())
-	}
 	return x.ReplyOrFail(&result.Reach, err)
 }
 

@@ -86,7 +86,6 @@ func TestDiskRevert_WidensASiteOnlyOnPurpose(t *testing.T) {
 			n1.Put(key, "value")
 		}
 		w.StartEdge("other", n1) // it reveals the rollback
-		warnOfEffects(n1)
 		n1.Limit("shop", "key", "secret")
 		edge := w.StartEdge("shop", n1)
 		revertDisks(w, n1, func() { n1.Limit("shop", "key") })
@@ -108,10 +107,4 @@ func TestDiskRevert_WidensASiteOnlyOnPurpose(t *testing.T) {
 			w.Errorf("the prefixes that the site has: got %+v, %v", plan, err)
 		}
 	})
-}
-
-// warnOfEffects stops enforcing safeguards, so that only the effects that must always be accepted refuse a change.
-func warnOfEffects(h *agenttest.Host) {
-	_, err := h.KV().SetSafeguards(h.World.Ctx, command.Safeguards{})
-	h.World.Must(err)
 }

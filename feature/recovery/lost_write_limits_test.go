@@ -13,13 +13,13 @@ import (
 
 func TestDiskRevert_KeepsWriteLimitsThatAChangeDoesNotName(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	type change = command.SitePolicyChange
 	keys, other := &[]string{"key", "other"}, &[]string{"other"}
 	for limit, lost := range map[string]change{"read-only": {ReadOnly: new(true)}, "write prefixes": {WritePrefixes: other}} {
 		t.Run(limit, func(t *testing.T) {
 			agenttest.Simulate(t, func(w *agenttest.World) {
 				n1 := w.StartHomeForRecovery("")
-				warnOfEffects(n1)
 				for _, name := range []string{"s*", "sh*", "tier=a"} {
 					n1.Limit(name, *keys...)
 				}
@@ -52,7 +52,7 @@ func TestDiskRevert_KeepsWriteLimitsThatAChangeDoesNotName(t *testing.T) {
 				send(http.MethodPut, "labels/shop", `{"Set":{"tier":"b"}}`, true, false)
 				send(http.MethodPut, "labels/shop", `{"Set":{"tier":"a"}}`, false, false)
 				for part, lifts := range map[string]bool{`{"ReadOnly":false}`: lost.ReadOnly != nil, `{"WritePrefixes":[]}`: lost.ReadOnly == nil, `{"WritePrefixes":["key"]}`: true, `{"Unrestricted":true}`: true} {
-					send(http.MethodPut, "policies/shop", part, true, lifts)
+					send(http.MethodPut, "policies/shop?allow=expose", part, true, lifts)
 					send(http.MethodDelete, "policies/shop", "", true, false)
 				}
 				if _, list := n1.Request(http.MethodGet, "/v1/operator/lost-security", "", "", ""); !strings.Contains(list, `"WriteLimited":["shop"]`) {
@@ -65,6 +65,7 @@ func TestDiskRevert_KeepsWriteLimitsThatAChangeDoesNotName(t *testing.T) {
 
 func TestDiskRevert_KeepsWriteLimitsUnderAPolicyThatPrecedesTheReport(t *testing.T) {
 	long.Skip(t)
+	long.LeaveToSoak(t)
 	type change = command.SitePolicyChange
 	key, other := &[]string{"key"}, &[]string{"other"}
 	for name, c := range map[string]struct {

@@ -136,7 +136,7 @@ func (a api) review(x *http.Exchange, q *rollout.Request) error {
 		}
 		if x.AsksForEffects() { // otherwise the leader refuses the hazards
 			for _, hazard := range r.Hazards {
-				p.Add(command.Effect{Kind: command.EffectMassDelete, Summary: hazard, Required: true})
+				p.Add(command.Effect{Kind: command.EffectMassDelete, Summary: hazard})
 				q.Spec.Force = true
 			}
 		}

@@ -1,7 +1,6 @@
 package security
 
 import (
-	"cmp"
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -9,24 +8,22 @@ import (
 )
 
 // changeGrants is ChangeSettings for a change of a token, or of a record that gives it rights. If the request asks neither
-// for effects nor for force, the hazards are refused with the strict parameter, and otherwise logged, because
-// Consul's clients cannot confirm them.
+// for effects nor for force, the hazards are logged, because Consul's clients cannot confirm them.
 func (s *Service) changeGrants(x *http.Exchange, change func(v command.View) (*command.SettingsChange, error)) (uint64, error) {
 	return s.changeLogins(x, new([]string), change)
 }
 
 // changeLogins is like changeGrants. The function change may set *hazards to further ways in which it grants too much.
 func (s *Service) changeLogins(x *http.Exchange, hazards *[]string, change func(v command.View) (*command.SettingsChange, error)) (uint64, error) {
-	force, forceErr := x.Query.Boolean(http.ParamForce)
-	strict, strictErr := x.Query.Boolean(http.ParamStrict)
-	if err := cmp.Or(forceErr, strictErr); err != nil {
+	force, err := x.Query.Boolean(http.ParamForce)
+	if err != nil {
 		return 0, err
 	}
 	var warning string
 	at, err := x.ChangeSettings(x.Store, maxACLAttempts, func(v command.View) (*command.SettingsChange, error) {
 		c, err := change(v)
 		if err == nil && c != nil {
-			err = x.ReviewIn(v, func(p *command.Plan) error {
+			err = x.Review(func(p *command.Plan) error {
 				for _, hazard := range *hazards {
 					p.Add(command.Effect{Kind: command.EffectExpose, Summary: hazard})
 				}
@@ -36,9 +33,7 @@ func (s *Service) changeLogins(x *http.Exchange, hazards *[]string, change func(
 		if err != nil || force || x.AsksForEffects() {
 			return c, err
 		}
-		if warning = strings.Join(s.api.Tokens().Review(v, c), "; "); warning != "" && strict {
-			return nil, http.Unconfirmed(warning)
-		}
+		warning = strings.Join(s.api.Tokens().Review(v, c), "; ")
 		return c, nil
 	})
 	if err == nil && warning != "" {

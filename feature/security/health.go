@@ -28,7 +28,7 @@ func (s *Service) checks() []health.Check {
 			if mode, err := acl.RecordedMode(v); err != nil || (mode == command.ACLOff && !s.api.ACLFlags().Enforces()) {
 				return nil, err
 			}
-			return acls.Conditions(v, f.Edges.Edges, time.Now())
+			return acls.Conditions(v, time.Now())
 		}),
 		{Name: "certificates", Run: s.checkTrust},
 	}

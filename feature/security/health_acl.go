@@ -34,11 +34,10 @@ type ACLs struct {
 // scanBasis holds the facts whose change may give any token a condition.
 type scanBasis struct {
 	restored, members, methods uint64 // revisions
-	olderEdges                 int
 }
 
 // Conditions returns the conditions of a cluster that enforces ACLs.
-func (a *ACLs) Conditions(v command.View, edges []command.Edge, now time.Time) ([]command.Condition, error) {
+func (a *ACLs) Conditions(v command.View, now time.Time) ([]command.Condition, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	rules, rulesErr := acl.BindingRules(v, "")
@@ -47,8 +46,7 @@ func (a *ACLs) Conditions(v command.View, edges []command.Edge, now time.Time) (
 		l.Add(condition.AnonymousManagement, condition.Cluster, "")
 	}
 	var literal, selectors, missing []string
-	older := slices.DeleteFunc(slices.Clone(edges), func(e command.Edge) bool { return !e.Older })
-	perSite, tokensErr := a.addTokens(&l, v, older, now)
+	tokensErr := a.addTokens(&l, v, now)
 	for _, p := range a.literal {
 		if p, err := acl.PolicyByID(v, p.ID); err == nil && p.MatchesSiteLiterally() {
 			literal = append(literal, p.Name)
@@ -58,24 +56,14 @@ func (a *ACLs) Conditions(v command.View, edges []command.Edge, now time.Time) (
 		if siterules.MentionsSite(b.Selector) {
 			selectors = append(selectors, b.ID)
 		}
-		if siterules.HasSitePlaceholder(b.BindName) {
-			perSite = append(perSite, nil)
-		}
 		if bindsNothing(v, b) {
 			missing = append(missing, fmt.Sprintf("a binding rule of auth method %s names the %s %q, which does not exist",
 				b.AuthMethod, b.BindType, b.BindName))
 		}
 	}
-	var rejecting []string
-	for _, e := range older {
-		if slices.ContainsFunc(perSite, e.MayRejectSiteRoot) {
-			rejecting = append(rejecting, e.Name)
-		}
-	}
 	l.AddFor(literal, condition.PlaceholderLiteral, condition.Named("ACL policies"), "an earlier version stored %s")
 	l.AddFor(selectors, condition.PlaceholderLiteral, condition.Named("binding rules"), "it is in the selector of %s")
 	l.AddFor(missing, condition.BindingMissing, condition.Named("binding rules"), "%s")
-	l.AddFor(rejecting, condition.PlaceholderUnsupported, condition.Named("edges"), "%s")
 	l.AddFor(slices.Sorted(maps.Keys(acl.UnscopedLogins(v))), condition.AuthMethodUnscoped, condition.Named("auth methods"), "%s")
 	return l, cmp.Or(rulesErr, tokensErr)
 }
@@ -91,19 +79,19 @@ func bindsNothing(v command.View, b *acl.BindingRule) bool {
 	return errors.Is(err, acl.ErrNotFound) && !strings.Contains(b.BindName, "${")
 }
 
-// addTokens adds the conditions of the tokens. It returns the sites of each token that an older edge may reject.
-func (a *ACLs) addTokens(l *condition.List, v command.View, older []command.Edge, now time.Time) (perSite [][]string, err error) {
+// addTokens adds the conditions of the tokens.
+func (a *ACLs) addTokens(l *condition.List, v command.View, now time.Time) error {
 	methods, err := acl.AuthMethods(v)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	basis, scoped := scanBasis{restored: v.Restored(), members: v.MembersRevision(), olderEdges: len(older)}, map[string]bool{}
+	basis, scoped := scanBasis{restored: v.Restored(), members: v.MembersRevision()}, map[string]bool{}
 	for _, m := range methods {
 		basis.methods, scoped[m.Name] = max(basis.methods, m.Modify), m.TokenScope == command.TokenScopeSite
 	}
 	tokens, err := a.readTokens(v, basis, now)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	var literal, unscoped []string
 	a.suspects = nil
@@ -115,8 +103,6 @@ func (a *ACLs) addTokens(l *condition.List, v command.View, older []command.Edge
 			literal = append(literal, t.Accessor)
 		case scoped[t.AuthMethod] && len(t.Sites) == 0:
 			unscoped = append(unscoped, t.Accessor)
-		case t.PerSite && t.AuthMethod == "" && len(older) > 0: // binding rules stand for the tokens of logins
-			perSite = append(perSite, t.Sites)
 		default:
 			continue
 		}
@@ -124,7 +110,7 @@ func (a *ACLs) addTokens(l *condition.List, v command.View, older []command.Edge
 	}
 	l.AddFor(literal, condition.PlaceholderLiteral, condition.Named("tokens"), "all sites share the root prefix of %s")
 	l.AddFor(unscoped, condition.TokenUnscoped, condition.Named("tokens"), "%s")
-	return perSite, nil
+	return nil
 }
 
 // readTokens returns the suspects, or all tokens if a scan is due. A scan also renews a.literal.

@@ -47,7 +47,7 @@ func (v *settingsView) Settings(prefix, after string, fn func(command.Setting) b
 
 func (v *settingsView) expect(t *testing.T, a *ACLs, want string) {
 	t.Helper()
-	got, err := a.Conditions(v, []command.Edge{{Name: "e1", Site: "shop", Older: true}}, now)
+	got, err := a.Conditions(v, now)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,7 +65,7 @@ func TestACLs_FindRecordsThatCannotWork(t *testing.T) {
 		{token, `{"Root": "a/"}`, ""},
 		{token, `{"Root": "{site}/"}`, "placeholder_literal:tokens"},
 		{token, `{"Root": "{site}/", "Expires": "2020-01-01T00:00:00Z"}`, ""},
-		{token, `{"Root": "{site}/", "PerSite": true}`, "placeholder_unsupported:edges"},
+		{token, `{"Root": "{site}/", "PerSite": true}`, ""},
 		{token, `{"Root": "{site}/", "PerSite": true, "Sites": ["shop"]}`, ""},
 		{command.SettingsOfSecrets + acl.Hash("anonymous"), `{"Policies": ["` + acl.ManagementPolicy + `"]}`, "anonymous_management:cluster"},
 		{"acl/policy/1", `{"ID": "1", "Rules": "key \"{site}/a\" { policy = \"read\" }"}`, "placeholder_literal:ACL policies"},
@@ -73,7 +73,7 @@ func TestACLs_FindRecordsThatCannotWork(t *testing.T) {
 		{rule, `{"BindType": "role", "BindName": "${value.sub}"}`, ""},
 		{rule, `{"BindType": "role", "BindName": "typo"}`, "binding_missing:binding rules"},
 		{rule, `{"Selector": "value.site == {site}"}`, "placeholder_literal:binding rules"},
-		{rule, `{"BindName": "{site}/", "PerSite": true}`, "auth_method_unscoped:auth methods placeholder_unsupported:edges"},
+		{rule, `{"BindName": "{site}/", "PerSite": true}`, "auth_method_unscoped:auth methods"},
 	} {
 		v := settingsView{revision: 1, settings: map[string]string{method: `{"Name": "m"}`, c.setting: c.value}}
 		v.expect(t, &ACLs{}, c.want)

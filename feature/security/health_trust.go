@@ -66,20 +66,19 @@ func namesOf(peers []peer, match func(peer) bool) (names []string) {
 
 // peers returns the members in the order of Facts, and those followed by the edges.
 func (t Trust) peers() (members, all []peer) {
-	versions := map[string]bool{}
 	for _, site := range t.Sites {
 		for _, s := range site.Servers {
 			p := newPeer(s.Name, site.Name, s.Health)
 			p.plain = (s.TLS == command.TLSUnused && !p.reported) || (p.reported && s.Health.TLS == nil)
 			p.remote = s.Role == command.RoleLearner && p.safeguards["https"] && !p.hasSecret()
 			p.connected = p.reported && s.State != command.ReplicaUnreachable
-			members, versions[s.Version] = append(members, p), true
+			members = append(members, p)
 		}
 	}
 	all = slices.Clip(members)
 	for _, e := range t.Edges.Edges {
 		p := newPeer(e.Name, e.Site, e.Health)
-		p.plain = e.Connected() && !e.TLS && !e.Older && len(versions) == 1 // older upstreams do not report TLS
+		p.plain = e.Connected() && !e.TLS
 		p.remote = route.Encrypted(e.HTTP)
 		p.connected = e.Connected()
 		all = append(all, p)

@@ -126,7 +126,7 @@ func (s *Service) putJoinToken(l Lockouts, x *http.Exchange) (any, error) {
 		return nil, http.BadRequest("UsedBy and UsedKey are read-only")
 	}
 	t.Void = false
-	if own := s.trustedCAs(); t.Authority == "" && len(own) > 0 { // from a client of an earlier release
+	if own := s.trustedCAs(); t.Authority == "" && len(own) > 0 { // the field is optional
 		t.Authority = own[0]
 	}
 	if err := l.RecordJoinToken(x.Context(), t); err != nil {

@@ -56,9 +56,7 @@ func (s *Service) postLogin(x *http.Exchange) error {
 	}
 	reply, err := s.passLogin(x, l)
 	if err == nil && (reply.PerSite || len(reply.Sites) > 0) {
-		if err = site.Confirm(reply.PerSite); err != nil && reply.SecretID != "" { // An older node on the way has dropped the refusal.
-			_, _ = s.passLogin(x, provenance.Login{Logout: reply.SecretID}) // otherwise it expires unused
-		}
+		err = site.Confirm(reply.PerSite)
 	}
 	if err != nil {
 		x.NoteFailedLogin(l.AuthMethod, err)

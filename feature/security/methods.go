@@ -225,7 +225,7 @@ func (s *Service) deleteAuthMethod(x *http.Exchange) error {
 				return nil, nil
 			case err == nil:
 				if err = x.CheckCAS(m.Modify); err == nil {
-					err = x.ReviewIn(v, func(p *command.Plan) error { return s.api.Tokens().EffectsOfDeletedMethod(v, m.Name, p) })
+					err = x.Review(func(p *command.Plan) error { return s.api.Tokens().EffectsOfDeletedMethod(v, m.Name, p) })
 				}
 			case deleted && errors.Is(err, acl.ErrNotFound):
 				err = nil

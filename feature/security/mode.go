@@ -29,7 +29,6 @@ func (s *Service) putACLMode(x *http.Exchange) error {
 	}
 
 	self := s.api.Status().Name
-	edges, edgesErr := s.listEdges(x, http.AllSites)
 	_, err := x.ChangeSettings(x.Store, maxACLAttempts, func(v command.View) (*command.SettingsChange, error) {
 		setting, at, err := command.ReadACLSetting(v)
 		members, membersErr := v.Members()
@@ -49,13 +48,7 @@ func (s *Service) putACLMode(x *http.Exchange) error {
 			}
 		}
 
-		return &command.SettingsChange{Changes: []command.SettingChange{putACLSetting(setting, at)}}, x.ReviewIn(v, func(p *command.Plan) error {
-			noteUnlistedNodes(p, edgesErr)
-			for _, e := range edges {
-				if wanted.Mode.Enforces() && e.IgnoresACLs() {
-					p.Note(command.EffectLockOut, "older edges without --acl get no more updates, and keep serving their keys to anyone", e.Site+"/"+e.Name)
-				}
-			}
+		return &command.SettingsChange{Changes: []command.SettingChange{putACLSetting(setting, at)}}, x.Review(func(p *command.Plan) error {
 			mirrored, err := mirrorscope.ReadMirroredScopes(v)
 			if relaxes && len(mirrored) > 0 {
 				p.Add(command.Effect{

@@ -11,7 +11,7 @@ const bootstrapPath = "/v1/acl/bootstrap"
 // handleGrant adds a route that changes a token, policy, role, auth method or binding rule.
 func (s *Service) handleGrant(method, path string, handle http.HandlerFunc, action string) {
 	s.api.Handle(method, path, handle, http.RuleACLWrite, http.Options{
-		Params:    http.ParamsOfWaits | http.ParamSet(http.ParamCAS, http.ParamStrict, http.ParamForce),
+		Params:    http.ParamsOfWaits | http.ParamSet(http.ParamCAS, http.ParamForce),
 		Effects:   http.CheckedOnRequest,
 		NeedsACLs: true,
 		Action:    action,

@@ -487,39 +487,10 @@ func (s *Service) putToken(x *http.Exchange) error {
 	if shown.CreateIndex == 0 {
 		shown.CreateIndex = at
 	}
-	shown.Warnings = s.rootWarnings(x.Context(), t)
-	return x.ReplyValue(shown)
-}
-
-// maxNamedEdges is the number of edges that a warning names.
-const maxNamedEdges = 20
-
-// rootWarnings returns the reasons why the root prefix of a token may not work as intended.
-func (s *Service) rootWarnings(ctx context.Context, t *acl.Token) []string {
 	if warning, _ := siterules.CheckPlaceholders(t.Root); warning != "" {
-		return []string{warning}
+		shown.Warnings = []string{warning}
 	}
-	if !t.PerSite || t.IsForOneSite() {
-		return nil
-	}
-	all, err := s.cfg.Edges(ctx, http.AllSites)
-	if err != nil {
-		return []string{"cannot check for older edges, which reject a token with {site} in its root prefix: " + err.Error()}
-	}
-	var names []string
-	for _, e := range all.Edges {
-		if e.MayRejectSiteRoot(t.Sites) {
-			names = append(names, e.Name)
-		}
-	}
-	if len(names) == 0 {
-		return nil
-	}
-	if more := len(names) - maxNamedEdges; more > 0 {
-		names = append(names[:maxNamedEdges], fmt.Sprintf("and %d more", more))
-	}
-	return []string{"edges below protocol version 8 reject this token, and these edges or their relays are that old: " + strings.Join(names, ", ") +
-		"; upgrade them, or create a token for each of their sites"}
+	return x.ReplyValue(shown)
 }
 
 // deleteToken serves DELETE /v1/acl/token/ID.

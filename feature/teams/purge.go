@@ -26,10 +26,10 @@ func (g *gate) purgeLoop(ctx context.Context) {
 	})
 }
 
-// needsPurge reports whether a purge is due. Only a lack of room justifies the first command that prevents a downgrade.
+// needsPurge reports whether a purge is due.
 func (g *gate) needsPurge() bool {
 	clock, scarce := g.node.Tenure(), g.ledger.IsHalfFull(accounting.ResourceResults)
-	if clock == nil || (!scarce && !g.state.HasUsedProtocol(command.ProtocolFleets)) {
+	if clock == nil {
 		return false
 	}
 	first, err := g.state.FirstExpiry()

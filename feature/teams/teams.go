@@ -31,7 +31,6 @@ type State interface {
 	ledger.State
 	View() (command.View, error)
 	SettingsChanged() uint64
-	HasUsedProtocol(protocol uint32) bool
 	FirstExpiry() (command.Stamp, error)
 	Quotas() ([]command.Quota, error)
 	DataBytes() uint64

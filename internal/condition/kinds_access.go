@@ -1,8 +1,6 @@
 package condition
 
 import (
-	"time"
-
 	"github.com/holdfast-db/holdfast/command"
 )
 
@@ -48,11 +46,6 @@ var (
 		Summary: "the node lacks a safeguard that another member of its site has",
 		Remedy:  "give all members of the site the same security flags",
 	})
-	EdgeIgnoresACLs = declare(Kind{
-		Code: "edge_ignores_acls", Severity: command.SeverityCritical, Area: "access", Alert: "HoldfastEdgeProblem", For: 10 * time.Minute,
-		Summary: "anyone can read the keys on this edge, because it runs without --acl",
-		Remedy:  "upgrade the edge, or restart it with --acl",
-	})
 	AnonymousManagement = declare(Kind{
 		Code: "anonymous_management", Severity: command.SeverityCritical, Area: "access",
 		Summary: `the anonymous token has acl = "write", so any client can create tokens and read every key`,
@@ -72,11 +65,6 @@ var (
 		Code: "placeholder_misused", Severity: command.SeverityWarning, Area: "settings",
 		Summary: "a prefix in a site policy misspells {site}, or also covers the keys of sites with longer names",
 		Remedy:  "set the policies again with prefixes such as shops/{site}/",
-	})
-	PlaceholderUnsupported = declare(Kind{
-		Code: "placeholder_unsupported", Severity: command.SeverityWarning, Area: "settings",
-		Summary: "some edges or relays reject the tokens and logins with {site} in their root prefix",
-		Remedy:  "upgrade them, or create a token for each of their sites",
 	})
 	AuthMethodUnscoped = declare(Kind{
 		Code: "auth_method_unscoped", Severity: command.SeverityWarning, Area: "settings", Private: true,

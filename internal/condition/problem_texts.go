@@ -6,10 +6,10 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Nodes below protocol version 9 report their problems only as sentences.
+// The status that clients get from a node has its problems only as sentences.
 
-// olderTexts lists the parts of those sentences that identify a kind.
-var olderTexts = []struct {
+// problemTexts lists the parts of those sentences that identify a kind.
+var problemTexts = []struct {
 	part string
 	kind *Kind
 }{
@@ -20,16 +20,15 @@ var olderTexts = []struct {
 	{command.MayAcceptDeletedToken, RevocationsUnsaved},
 	{command.MayHaveLostChanges, ChangesSetAside},
 	{command.EdgeKeepsLostPrefixes, PrefixesLost},
-	{command.IgnoresACLs, EdgeIgnoresACLs},
 	{command.NoRoom, DiskLow},
 	{command.BackupNotResumed, BackupNotResumed},
 	{command.BackupOnDataDisk, BackupOnDataDisk},
 }
 
-// OfOlderNode translates the Problem of a node that reports no conditions, and the reason why it is degraded or not ready.
-func OfOlderNode(self Subject, problem, reason string) (list []command.Condition) {
+// OfProblemText translates the Problem in a status without conditions, and the reason why the node is degraded or not ready.
+func OfProblemText(self Subject, problem, reason string) (list []command.Condition) {
 	known := problem == ""
-	for _, t := range olderTexts {
+	for _, t := range problemTexts {
 		inProblem := strings.Contains(problem, t.part)
 		known = known || inProblem
 		if inProblem || strings.Contains(reason, t.part) {
@@ -42,6 +41,3 @@ func OfOlderNode(self Subject, problem, reason string) (list []command.Condition
 	}
 	return list
 }
-
-// OlderMemberDiverged reports whether a member's reason for being degraded says that its replica has diverged.
-func OlderMemberDiverged(degraded string) bool { return degraded == command.DivergedReason }

@@ -8,14 +8,12 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// EdgeHost identifies the process at the edge's end of a link. Older edges have only an Address.
+// EdgeHost identifies the process at the edge's end of a link.
 type EdgeHost struct {
 	// Address is the Address of the host's command.EdgeRecord.
 	Address string `json:",omitempty"`
 	// Process is a random value that the edge generates when it starts.
 	Process string `json:",omitempty"`
-	// Protocol is the protocol version in the edge's greeting. Older relays do not pass it on.
-	Protocol uint32 `json:"Level,omitempty"`
 }
 
 // EdgeConnection describes a link on which an edge has followed an upstream. Its times are ages in

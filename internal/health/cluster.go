@@ -20,8 +20,8 @@ func OfCluster(f Facts, self condition.Subject, own command.ReplicaStatus) []com
 	for _, site := range f.Sites {
 		for _, s := range site.Servers {
 			versions[s.Version], joined[s.Name] = append(versions[s.Version], s.Name), s.State != command.ReplicaUnreachable
-			if s.Level > 0 && s.Level < command.MinProtocol {
-				refused := condition.NodeRefused.At(condition.Node(s.Name, site.Name), "%v", command.TooOld(s.Name, s.Level))
+			if s.Level > 0 && s.Level < command.MinProtocol && s.Name != self.Name { // this node's own record may be outdated
+				refused := condition.NodeRefused.At(condition.Node(s.Name, site.Name), "%v", command.TooOld(s.Name))
 				refused.Remedy = "upgrade the node, or remove it with holdfast operator remove-peer"
 				list, joined[s.Name] = append(list, refused), true
 			}

@@ -22,7 +22,7 @@ func OfNode(self condition.Subject, s command.ReplicaStatus) []command.Condition
 	if s.Health != nil {
 		own = s.Health.Conditions
 	} else {
-		own = condition.OfOlderNode(self, s.Problem, s.Degraded)
+		own = condition.OfProblemText(self, s.Problem, s.Degraded)
 	}
 	return condition.Merge(own, slices.Concat(ofNodeDisk(self, s), ofNodeReplica(self, s), ofCertificate(self, s.TLS), ofLockPauses(s), ofOutsiders(self, s)))
 }

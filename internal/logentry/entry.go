@@ -17,11 +17,10 @@ import (
 //
 // Package command defines the format of each command.
 const (
-	entryVersion = 2 // no older version was ever released
-	entryHeader  = 1 + 8 + 8 + 8
-	// fleetsEntryVersion replaces entryVersion in an entry with a command of command.ProtocolFleets. The layout
-	// is the same.
-	fleetsEntryVersion = 3
+	entryVersion = 3
+	// firstEntryVersion has the same layout. Releases wrote it for commands below command.ProtocolFleets.
+	firstEntryVersion = 2
+	entryHeader       = 1 + 8 + 8 + 8
 )
 
 // Entry is the decoded data of one Raft log entry: a batch of commands and the time at which it was
@@ -58,15 +57,6 @@ func NewEntry(size int) []byte {
 	return b
 }
 
-// RequireProtocol makes an encoded entry undecodable for versions below the given protocol version. Only
-// command.ProtocolFleets needs this. Its settings look like any other, so a member that was downgraded with such
-// an entry in its log would apply the entry and misread them.
-func RequireProtocol(entry []byte, protocol uint32) {
-	if protocol >= command.ProtocolFleets {
-		entry[0] = fleetsEntryVersion
-	}
-}
-
 // SetTerm sets [Entry.Term] in an encoded entry.
 func SetTerm(entry []byte, term uint64) { binary.BigEndian.PutUint64(entry[1:], term) }
 
@@ -85,7 +75,7 @@ func DecodeEntry(b []byte) (Entry, error) {
 	if len(b) < entryHeader {
 		return Entry{}, fmt.Errorf("entry of %d bytes is shorter than its header", len(b))
 	}
-	if b[0] != entryVersion && b[0] != fleetsEntryVersion {
+	if b[0] != entryVersion && b[0] != firstEntryVersion {
 		return Entry{}, fmt.Errorf("entry version %d is not supported by this version of Holdfast", b[0])
 	}
 	e := Entry{

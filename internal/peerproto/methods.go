@@ -1,12 +1,11 @@
 package peerproto
 
-// These are the methods that nodes call on each other. The numbers are part of the wire protocol.
+// These are the methods that nodes call on each other. The numbers are part of the wire protocol, and are never reused.
 // Each comment has the form "request -> response".
 const (
 	MethodPropose         uint8 = 1   // term, encoded command -> encoded result; leader only
 	MethodTerm            uint8 = 2   // nothing -> term, epoch, cluster ID, node ID
 	MethodReadIndex       uint8 = 3   // nothing -> read index; leader only
-	MethodLeaseIndex      uint8 = 4   // like MethodReadIndex; sent by nodes of protocol 10
 	MethodProbe           uint8 = 5   // Report -> read index, comparison, why commits stall; leader only
 	MethodHello           uint8 = 6   // Candidate -> Candidate
 	MethodPromise         uint8 = 7   // Promise -> nothing

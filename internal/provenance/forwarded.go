@@ -53,13 +53,11 @@ type Forwarded struct {
 	// Proof is nil if the forwarding node sent none.
 	Proof *Proof
 	// Node and Site identify the forwarding node. They are taken from its connection. If that
-	// node acts for an edge, they identify the edge, and Voter and Lenient are false.
+	// node acts for an edge, they identify the edge, and Voter is false.
 	Node, Site string
 	// Voter is true if the forwarding node may vote at the home site. Such a node could become the
 	// leader itself, so the leader trusts its claims.
 	Voter bool
-	// Lenient is true until all members run a version that forwards proofs.
-	Lenient bool
 }
 
 // Login is a request to log in or out. Every node passes it to the leader, which verifies the

@@ -285,7 +285,6 @@ func (g *Group) commit(term uint64, writes []*proposal) ([]command.Result, error
 	entry := logentry.NewEntry(size)
 	for _, p := range writes {
 		entry = logentry.AppendEncoded(entry, p.Encoded)
-		logentry.RequireProtocol(entry, p.Protocol)
 	}
 	stamp, wall := g.cfg.Stamp()
 	logentry.SetTime(entry, stamp, wall)

@@ -131,7 +131,7 @@ func TestAddSiteSettings_KeepsPresentRecords(t *testing.T) {
 		return command.Record{Key: schema.SpaceSettings + name, Value: []byte(value)}
 	}
 	inSnapshot := []command.Record{
-		record(command.SettingsOfLockouts+"east", "old"), record(command.SettingsOfLockouts+"west", "added"), record(command.SettingProofsRequired, "true"),
+		record(command.SettingsOfLockouts+"east", "old"), record(command.SettingsOfLockouts+"west", "added"), record(command.SettingsOfSites+"proofs-required", "true"),
 	}
 	p := preservedState{records: []command.Record{record(command.SettingsOfLockouts+"east", "present")}}
 	err := p.addSiteSettings(inSnapshot, nil)

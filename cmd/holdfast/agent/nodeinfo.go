@@ -179,14 +179,11 @@ func (a *nodeInfo) Check(peer command.Hello) error {
 }
 
 func (a *nodeInfo) CheckProtocol(peer command.Hello) error {
-	if d := a.disk.Load(); d != nil && d.state != nil && peer.Level == 0 {
-		for _, m := range d.state.Members() {
-			if m.ID == peer.ID && m.Level < command.MinProtocol {
-				return command.TooOld(m.Name, m.Level)
-			}
-		}
+	var used uint32
+	if d := a.disk.Load(); d != nil && d.state != nil {
+		used = d.state.ProtocolUsed()
 	}
-	return nil
+	return command.CheckProtocol(peer.Name, peer.Level, used)
 }
 
 func (a *nodeInfo) Refused(by command.Hello, reason error) {

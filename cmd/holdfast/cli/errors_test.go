@@ -54,7 +54,7 @@ func sourceCodes(t *testing.T) (codes []string) {
 func TestExitStatus_IsStableForEveryCode(t *testing.T) {
 	known := append(sourceCodes(t), cliutil.CodeUnreachable, cliutil.CodeInterrupted, cliutil.CodeCondition, cliutil.CodeFailed)
 	for status, list := range map[int]string{
-		1: `acl_disabled answer_too_large bad_request broken_journal changed command_level compacted condition_failed contended edge_too_old failed forbidden
+		1: `acl_disabled answer_too_large bad_request broken_journal changed command_level compacted condition_failed contended failed forbidden
 			home_reachable idempotency_key_reused invalid_archive invalid_command invalid_job invalid_key invalid_rollout invalid_session job_not_found key_exists key_locked
 			method_not_allowed mirrored name_in_use no_datacenter no_moment no_target no_ttl not_a_number not_found not_home not_learner not_on_edge
 			out_of_bounds outside_subset plan_changed quota_exceeded removed reply_too_large rollout_conflict rollout_not_found schema_violation session_not_found stale_epoch tls_required too_large

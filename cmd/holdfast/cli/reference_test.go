@@ -366,7 +366,7 @@ the node logs that it needs a restart. If the new file is invalid, the node logs
 			if m := inlineDefault.FindStringSubmatch(usage); m != nil {
 				usage, value = strings.TrimSuffix(usage, m[0]), markdown(m[1])
 			}
-			if cliutil.IsSetting(agent, f) || f.Name == "config" {
+			if cliutil.HasVariable(agent, f) || f.Name == "config" {
 				variable = cliutil.EnvName(f.Name)
 			}
 			if slices.Contains(agentcmd.Reloadable, f.Name) {

@@ -34,8 +34,8 @@ type followedCluster struct {
 	mu       sync.Mutex
 	revision int
 	changed  chan struct{}
-	locked   bool // a lock has been acquired
-	lockSaw  int  // the revision of the last read by its holder
+	holder   string // the session that has acquired the lock
+	lockSaw  int    // the revision of the last read by its holder
 }
 
 type followedNode struct {
@@ -116,7 +116,7 @@ func (c *followedCluster) serve(node *followedNode, w http.ResponseWriter, r *ht
 		fail(http.StatusInternalServerError, "no_leader", false)
 		return
 	}
-	for name, value := range map[string]any{"Node": "n" + n.address, "Applied": n.applied, "Staleness": staleness} {
+	for name, value := range map[string]any{"Node": "n" + n.address, "Applied": n.applied, "Staleness": staleness, "Cluster": "c", "History": 0} {
 		w.Header().Set("X-Holdfast-"+name, fmt.Sprint(value))
 	}
 	w.Header().Set("X-Consul-Index", fmt.Sprint(n.applied))
@@ -124,25 +124,24 @@ func (c *followedCluster) serve(node *followedNode, w http.ResponseWriter, r *ht
 		record := map[string]any{"Key": "app/version", "Value": fmt.Append(nil, revision), "ModifyIndex": revision}
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if c.locked {
-			record["Session"], record["LockIndex"] = "s", 1
+		if c.holder != "" {
+			record["Session"], record["LockIndex"] = c.holder, 1
 		}
 		return record
 	}
 	change := func(revision int) any { return map[string]any{"Index": revision, "Op": "put", "KV": record(revision)} }
 	send := func(v any) { _ = json.NewEncoder(w).Encode(v) }
 	switch {
-	case r.Method == http.MethodPost && strings.HasPrefix(path, "/v1/lock/"): // so that the session has a known ID
-		w.WriteHeader(http.StatusMethodNotAllowed)
-		send(map[string]string{"error": "method_not_allowed", "message": "Method not allowed"})
-	case path == "/v1/session/create":
-		send(map[string]string{"ID": "s"})
 	case strings.HasPrefix(path, "/v1/session/renew/"):
-		send([]map[string]string{{"ID": "s"}})
+		send([]map[string]string{{"ID": strings.TrimPrefix(path, "/v1/session/renew/")}})
+	case path == "/v1/session/create": // after a refusal of the lock's first request
+		send(map[string]string{"ID": "s"})
 	case r.Method != http.MethodGet:
-		c.mu.Lock()
-		c.locked = c.locked || r.Method == http.MethodPut
-		c.mu.Unlock()
+		if r.Method != http.MethodDelete && strings.HasPrefix(path, "/v1/lock/") {
+			c.mu.Lock()
+			c.holder = q.Get("session")
+			c.mu.Unlock()
+		}
 		send(true)
 	case q.Has("count"):
 		send(map[string]int{"Keys": 1})
@@ -150,7 +149,7 @@ func (c *followedCluster) serve(node *followedNode, w http.ResponseWriter, r *ht
 		send([]string{"app/version"})
 	case strings.HasPrefix(path, "/v1/kv/"):
 		c.mu.Lock()
-		if c.locked {
+		if c.holder != "" {
 			c.lockSaw = n.applied
 		}
 		c.mu.Unlock()
@@ -162,6 +161,8 @@ func (c *followedCluster) serve(node *followedNode, w http.ResponseWriter, r *ht
 		}
 		w.Header().Set("X-Holdfast-Next", fmt.Sprint(next))
 		send(changes)
+	case !strings.HasPrefix(path, "/v1/changes/"): // not simulated
+		fail(http.StatusNotFound, "unknown_path", false)
 	default:
 		event := func(id, name string, data any) {
 			fmt.Fprintf(w, "id: %s\nevent: %s\ndata: ", id, name)

@@ -212,7 +212,7 @@ func (r *Request) checkListReplaced(v command.View, list string) error {
 			return true // the key is moved away
 		}
 		if _, conflict = v.Get(r.From + key[len(r.To):]); errors.Is(conflict, command.ErrKeyNotFound) {
-			mixed := command.ErrKeyExists.With("%q "+command.RemainsInList+" %q, although the source's list does not have it", key, list).
+			mixed := command.ErrKeyExists.With("%q would remain in the list %q, although the source's list does not have it", key, list).
 				Because(command.ReasonMixedList)
 			mixed.Hint = "delete the list at the target first, or choose another target"
 			conflict = mixed

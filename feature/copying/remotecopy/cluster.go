@@ -107,6 +107,6 @@ func (c *Cluster) Own(ctx context.Context, m command.Mirror) error {
 
 // Release implements Target.
 func (c *Cluster) Release(ctx context.Context, id string) error {
-	_, err := c.call(ctx, Request{Release: id, PauseLocks: true})
+	_, err := c.call(ctx, Request{Release: id})
 	return err
 }

@@ -92,7 +92,7 @@ func (e *targetEffects) ofStores() {
 // ExposedAt returns the effect of copying keys to a target with weaker ACLs.
 func ExposedAt(target command.Endpoint) command.Effect {
 	summary := fmt.Sprintf("the source has stricter ACLs than %v, where the copied keys need no token", target)
-	return command.Effect{Kind: command.EffectExpose, Summary: summary, Required: true}
+	return command.Effect{Kind: command.EffectExpose, Summary: summary}
 }
 
 // relaxesACLs reports whether a target has a weaker ACL mode than its source. Consul, etcd and older clusters

@@ -43,6 +43,11 @@ func (e *targetEffects) ofFile() {
 	}
 }
 
+const coversOnly = "the file covers only"
+
+// DeletesBesideFile reports whether e is the deletion of keys outside the prefixes that a file covers.
+func DeletesBesideFile(e command.Effect) bool { return strings.HasPrefix(e.Summary, coversOnly) }
+
 // ofReplacementFromFile examines a key of the target that is replaced or deleted.
 func (e *targetEffects) ofReplacementFromFile(k command.KeyResult) {
 	f, prefix, name := e.file, e.task.Spec.From.Prefix, e.target.Prefix+k.Key
@@ -54,8 +59,8 @@ func (e *targetEffects) ofReplacementFromFile(k command.KeyResult) {
 	switch key := prefix + k.Key; {
 	case k.From != nil:
 	case len(f.Prefixes) > 0 && !slices.ContainsFunc(f.Prefixes, func(p string) bool { return strings.HasPrefix(key, p) }):
-		summary := fmt.Sprintf("the file covers only %q, and other keys are deleted", f.Prefixes)
-		e.plan.Add(command.Effect{Kind: command.EffectMassDelete, Summary: summary, Count: 1, Examples: []string{name}, Required: true})
+		summary := fmt.Sprintf("%s %q, and other keys are deleted", coversOnly, f.Prefixes)
+		e.plan.Note(command.EffectMassDelete, summary, name)
 	case f.Partial, f.Truncated, elsewhere && f.mirrorsLack(prefix, key):
 		e.plan.Note(command.EffectMassDelete, "the file is partial, and keys that it may never have covered are deleted", name)
 	}

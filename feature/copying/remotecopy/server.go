@@ -80,7 +80,7 @@ func (s *Server) Serve(ctx context.Context, r *Request) (reply *Reply, err error
 	case r.Own != nil:
 		err = c.setMirror(ctx, command.MirrorSet{Mirror: *r.Own})
 	case r.Release != "":
-		err = c.setMirror(ctx, command.MirrorSet{Mirror: command.Mirror{ID: r.Release}, Release: true, PauseLocks: true})
+		err = c.setMirror(ctx, command.MirrorSet{Mirror: command.Mirror{ID: r.Release}, Release: true})
 	default:
 		reply.Info, err = c.info(ctx, r.Stale)
 	}

@@ -63,8 +63,6 @@ type Request struct {
 	Release string          `json:",omitempty"`
 	// Validate asks which of the items violate a schema. It is separate from Apply, so that no release writes them.
 	Validate bool `json:",omitempty"`
-	// PauseLocks accompanies every Release, because a target of protocol version 10 would otherwise end its pause of locks by itself.
-	PauseLocks bool `json:",omitempty"`
 
 	Items []Item `json:"-"`
 }

@@ -60,7 +60,7 @@ func (p *Plan) Effects(ctx context.Context) (all command.Plan, err error) {
 	if n := p.Count(keysync.Delete); p.options.Prune && n > 0 && len(p.source.Records) > 0 && kept == 0 {
 		all.Effects = slices.DeleteFunc(all.Effects, func(e command.Effect) bool { return e.Kind == command.EffectMassDelete })
 		summary := fmt.Sprintf("none of the keys under %q is in %s, so all of them are deleted", cmp.Or(p.source.Prefix, "/"), p.source.Name)
-		all.Add(command.Effect{Kind: command.EffectMassDelete, Summary: summary, Count: n, Required: true})
+		all.Add(command.Effect{Kind: command.EffectMassDelete, Summary: summary, Count: n})
 	}
 
 	err = p.addOwnToken(ctx, &all)

@@ -191,14 +191,13 @@ func (f *feedReader) begin(ctx context.Context) error {
 func (f *feedReader) sendPosition(ctx context.Context, wait time.Duration) (_ protocol.Plan, u protocol.Update, _ error) {
 	state := f.cfg.Replica.State()
 	p := protocol.FollowStart{
-		Head:       state.Head,
-		Held:       state.Held,
-		Catalog:    state.Catalog.Digest(),
-		Reconciles: true,
-		Synced:     f.synced,
-		Resume:     f.unfinished.feedPoint(),
-		Wait:       wait,
-		Report:     f.report(),
+		Head:    state.Head,
+		Held:    state.Held,
+		Catalog: state.Catalog.Digest(),
+		Synced:  f.synced,
+		Resume:  f.unfinished.feedPoint(),
+		Wait:    wait,
+		Report:  f.report(),
 	}
 	p.Restrictions = protocol.RestrictionsIn(state.Catalog)
 	p.Doubt, f.reported = f.doubt.Load() || f.cfg.Replica.Corruptions() != nil, bytesutil.MustJSON(p.Report)

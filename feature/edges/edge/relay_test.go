@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/transport"
 )
 
-func TestRelay_RejectsASiblingThatMayIgnoreACLs(t *testing.T) {
+func TestRelay_RejectsASiblingFromBeforeTheLastRelease(t *testing.T) {
 	withLoneEdge(t, func(t *testing.T, e *Edge, peer *simnet.Process) {
 		check := func(err error) {
 			if err != nil {
@@ -26,9 +26,9 @@ func TestRelay_RejectsASiblingThatMayIgnoreACLs(t *testing.T) {
 		link, err := transport.DialEdge(t.Context(), conn, peerHello)
 		check(err)
 		defer link.Close()
-		for _, version := range []uint32{command.ProtocolFleets - 1, command.ProtocolFleets} {
+		for _, version := range []uint32{command.MinProtocol - 1, command.MinProtocol} {
 			_, err := link.Call(t.Context(), protocol.MethodGreet, bytesutil.MustJSON(protocol.Greeting{EdgeRecord: record, Protocol: version}), 0)
-			if (err != nil) != (version < command.ProtocolFleets) {
+			if (err != nil) != (version < command.MinProtocol) {
 				t.Errorf("a sibling at protocol version %d: %v", version, err)
 			}
 		}

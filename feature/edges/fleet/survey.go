@@ -84,9 +84,6 @@ func (es *Survey) awaitsReadmission(id string) bool {
 func (es *Survey) edgeOf(r command.EdgeRecord, report command.EdgeReport) command.Edge {
 	report.Health = condition.Accept(report.Health, condition.Node(r.Name, r.Site), false, time.Now())
 	build := nodestatus.ParseBuild(r.Version)
-	if build.Protocol == 0 && report.Level < command.ProtocolPurposes { // a higher one is from before a downgrade
-		build.Protocol = report.Level
-	}
 	report.Level = build.Protocol
 	outdated := slices.ContainsFunc(es.host.State.Members(), func(m command.Member) bool {
 		return build.Compare(nodestatus.Build{Version: m.Version, Protocol: m.Level}) < 0

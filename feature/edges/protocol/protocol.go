@@ -68,7 +68,7 @@ func (r *Route) UnmarshalJSON(b []byte) error {
 type Greeting struct {
 	command.EdgeRecord
 	Datacenter string
-	// Protocol is the sender's protocol version. Edges below command.ProtocolExpiry do not send it.
+	// Protocol is the sender's protocol version.
 	Protocol uint32 `json:"Level,omitempty"`
 	// Process is as in edgeinfo.EdgeHost.
 	Process string `json:",omitempty"`
@@ -106,8 +106,6 @@ type FollowStart struct {
 	Catalog uint64 // digest
 	// Restrictions are those in the edge's catalog.
 	Restrictions command.Restrictions `json:",omitzero"`
-	// Reconciles is always set. It tells an upstream of protocol version 10 that the edge can close a CatalogGap.
-	Reconciles bool `json:",omitempty"`
 	// Synced is set if the edge has just carried out the plan that it got on this link.
 	Synced bool `json:",omitempty"`
 	// Doubt is set if the edge has found corruption or a difference, and wants to synchronize.

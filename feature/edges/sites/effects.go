@@ -64,15 +64,10 @@ func (m *gainMeter) noteWider(wider ...command.WiderSite) {
 	}
 }
 
-// finder returns the argument of review for the measured effects, of which the given kinds are required.
-func (m *gainMeter) finder(required command.EffectKinds) func(*command.Plan) error {
-	return func(p *command.Plan) error {
-		for _, e := range m.effects.Effects {
-			e.Required = required.Has(e.Kind)
-			p.Add(e)
-		}
-		return nil
-	}
+// find is the argument of Exchange.Review for the measured effects.
+func (m *gainMeter) find(p *command.Plan) error {
+	p.Add(m.effects.Effects...)
+	return nil
 }
 
 // reviewSitePolicy reviews a change of a policy. A released client gets the refusals that it knows.
@@ -85,16 +80,15 @@ func reviewSitePolicy(x *http.Exchange, m *gainMeter, plan command.SitePolicyPla
 	case emptied != nil:
 		return errEmptied("Invalid site policy", "force", emptied)
 	}
-	required := http.KindsIf(plan.NeedsForce, command.EffectExpose).With(http.KindsIf(emptied != nil, command.EffectWithdraw)...)
-	return x.ReviewIn(m.view, m.finder(required), http.KindsIf(force, command.EffectExpose, command.EffectWithdraw)...)
+	return x.Review(m.find, http.KindsIf(force, command.EffectExpose, command.EffectWithdraw)...)
 }
 
-// reviewLabels is like reviewSitePolicy for labels, all of whose effects are required.
+// reviewLabels is like reviewSitePolicy for labels.
 func reviewLabels(x *http.Exchange, m *gainMeter, plan labelPlan, change command.LabelChange) error {
 	if plan.refusal != nil && !x.AsksForEffects() {
 		return plan.refusal
 	}
-	return x.ReviewIn(m.view, m.finder(command.AllEffectKinds()), slices.Concat(
+	return x.Review(m.find, slices.Concat(
 		http.KindsIf(change.AllowWider, command.EffectExpose),
 		http.KindsIf(change.AllowNarrower || change.AllowEmpty, command.EffectWithdraw),
 		http.KindsIf(change.AllowTokenLoss, command.EffectLockOut))...)

@@ -187,11 +187,11 @@ func (ss *session) greet(ctx context.Context, req []byte) (w protocol.Welcome, e
 	if r.Site != ss.peer.Site || (!own && !admitted) {
 		return w, command.ErrWrongCertificate.With("%s at site %s cannot register %s at site %s", ss.peer.Name, ss.peer.Site, r.Name, r.Site)
 	}
-	if own && g.Protocol < command.ProtocolFleets { // It may ignore the cluster's ACL mode. Unlike ErrRemoved, this error erases nothing.
+	if own && g.Protocol < command.MinProtocol { // Unlike ErrRemoved, this error erases nothing.
 		ss.log.Warn("rejected an edge whose version is too old; it serves its old keys until it is upgraded",
 			"edge", r.Name, "site", r.Site, "version", r.Version)
 		return w, command.ErrCommandLevel.With("%s runs a protocol version below %d; upgrade it, and start it again; its data is kept",
-			r.Name, command.ProtocolFleets)
+			r.Name, command.MinProtocol)
 	}
 	if err := ss.admitInTurn(ctx, r); err != nil {
 		return w, err
@@ -199,7 +199,7 @@ func (ss *session) greet(ctx context.Context, req []byte) (w protocol.Welcome, e
 
 	if own {
 		ss.Server.mu.Lock()
-		ss.host = edgeinfo.EdgeHost{Address: r.Address, Process: g.Process, Protocol: g.Protocol}
+		ss.host = edgeinfo.EdgeHost{Address: r.Address, Process: g.Process}
 		ss.Server.mu.Unlock()
 	}
 

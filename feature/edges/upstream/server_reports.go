@@ -86,9 +86,7 @@ func (s *Server) sighting(links []tracked) edgeinfo.EdgeSighting {
 		Problem:     t.problem,
 		Health:      t.health,
 		TLS:         t.tls,
-		Level:       t.host.Protocol,
 	}
-	r.Older = t.host.Process == "" // older edges neither send it nor pass it on
 
 	var caughtUp bool
 	r.Applied, caughtUp = s.source.Applied(t.site, t.progress)

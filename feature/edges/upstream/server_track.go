@@ -153,7 +153,7 @@ func cut(text string) string { return text[:min(len(text), maxText)] }
 
 // addLinkLocked begins to track a new link of an edge, and forgets the links that no longer matter.
 func (s *Server) addLinkLocked(e protocol.FedEdge, site string) *tracked {
-	host := edgeinfo.EdgeHost{Address: cut(e.Host.Address), Process: cut(e.Host.Process), Protocol: e.Host.Protocol}
+	host := edgeinfo.EdgeHost{Address: cut(e.Host.Address), Process: cut(e.Host.Process)}
 	t := &tracked{name: cut(e.Name), id: e.ID, site: site, host: host, link: e.Link, tls: e.TLS, began: time.Now()}
 	links := s.edges[e.ID]
 	if len(links) == 0 { // the edge may be the successor of others with its name

@@ -36,7 +36,7 @@ func (p *Plan) AddFile(ctx context.Context, path string) error {
 	}
 	// Conflicts are found by revision, which means nothing in an unrelated cluster.
 	if foreign, err := DescribeForeign(ctx, p.c, f.cluster, p.opt.Prefix); foreign != "" {
-		p.Effects.Add(command.Effect{Kind: command.EffectMismatch, Summary: foreign, Required: true})
+		p.Effects.Add(command.Effect{Kind: command.EffectMismatch, Summary: foreign})
 	} else if err != nil {
 		p.Effects.Unchecked = err.Error()
 	}

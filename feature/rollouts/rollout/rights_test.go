@@ -31,7 +31,7 @@ func TestLimitedRollout_WritesOnlyTheNewSitesThatItsRightsCover(t *testing.T) {
 		s := spec("r", "100%")
 		f.wantForbidden(limited(Start, s, "s1"))
 		f.must(f.serve(limited(Start, s, "s1", "s2", "s5")))
-		if !f.HasUsedProtocol(command.ProtocolRolloutTolerance) {
+		if f.ProtocolUsed() < command.ProtocolLockRules {
 			f.t.Error("a leader that ignores the rights could take over")
 		}
 		f.label("s3", "main")

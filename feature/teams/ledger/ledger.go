@@ -184,8 +184,8 @@ func (l *Ledger) Reserve(c *Claim, quotas *Quotas) (displaces bool, refusal *com
 	defer l.mu.Unlock()
 	for prefix, n := range c.Hourly.All() {
 		if limit, used := quotas.limitOf(prefix), l.counted.hourly.Of(prefix)+l.claimed.hourly.Of(prefix); used+n > limit && !c.Administrator {
-			return false, command.ErrQuotaExceeded.With("%q is limited to %d %s; it has had %d, and the write would add %d",
-				prefix, limit, command.BytesPerHour, used, n).Because(command.ReasonHourlyQuota)
+			return false, command.ErrQuotaExceeded.With("%q is limited to %d bytes of writes per hour; it has had %d, and the write would add %d",
+				prefix, limit, used, n).Because(command.ReasonHourlyQuota)
 		}
 	}
 	c.Team = cmp.Or(c.Team, l.teams[c.Owner], c.Owner)

@@ -71,10 +71,9 @@ func ReadAnswer(res *http.Response, room []byte) (Answer, error) {
 
 // Conn is the client side of a shared connection. It is safe for concurrent use.
 type Conn struct {
-	out      *sender
-	pulse    *heartbeat.Pulse
-	extended bool        // the server has sent headerExtended
-	leaving  atomic.Bool // no new requests are accepted; set with mu held
+	out     *sender
+	pulse   *heartbeat.Pulse
+	leaving atomic.Bool // no new requests are accepted; set with mu held
 
 	mu       sync.Mutex
 	sent     uint32           // guarded by mu; the number of requests sent, which is also the last ID
@@ -124,7 +123,7 @@ func Open(ctx context.Context, conn net.Conn, host string, header http.Header, l
 		_ = conn.Close()
 		return nil, err
 	}
-	c := &Conn{out: newSender(conn, limit), extended: res.Header.Get(headerExtended) != "", calls: map[uint32]*call{}, long: map[uint32]bool{}}
+	c := &Conn{out: newSender(conn, limit), calls: map[uint32]*call{}, long: map[uint32]bool{}}
 	c.pulse, c.out.announces = pulse, true
 	pulse.Attach(conn)
 	pulse.SetNode(res.Header.Get(heartbeat.HeaderNode))

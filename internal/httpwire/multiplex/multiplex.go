@@ -34,8 +34,6 @@ const (
 	// Path is the path of the upgrade request, and Protocol the value of its Upgrade header.
 	Path     = "/v1/multiplex"
 	Protocol = "holdfast-frames/2"
-	// headerExtended tells the client that the server accepts the requests of class.extended.
-	headerExtended = "X-Holdfast-Frames-Extended"
 
 	// MaxBody is the maximum body size of a request.
 	MaxBody = 64 << 10
@@ -44,7 +42,7 @@ const (
 // Granted returns the response with which the named node accepts an upgrade.
 func Granted(node string) string {
 	return "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: " + Protocol + "\r\n" +
-		headerExtended + ": true\r\n" + heartbeat.HeaderNode + ": " + node + "\r\n\r\n"
+		heartbeat.HeaderNode + ": " + node + "\r\n\r\n"
 }
 
 const (
@@ -82,23 +80,15 @@ func CanShare(target string) bool {
 	return ok
 }
 
-// class describes a request that may share a connection.
-type class struct {
-	lists    bool // the response is a list, which may be too long
-	extended bool // older servers would decline the request, at the cost of a round trip
-}
-
-// classify is like CanShare, but also returns the class of the request.
-func classify(target string) (c class, canShare bool) {
+// classify is like CanShare, but also reports whether the response is a list, which may be too long.
+func classify(target string) (lists, canShare bool) {
 	path, query, _ := strings.Cut(target, "?")
 	switch {
-	case strings.HasPrefix(path, "/v1/kv/"), path == "/v1/txn", strings.HasPrefix(path, "/v1/session/"):
-	case strings.HasPrefix(path, "/v1/lock/"):
-		c.extended = true
+	case strings.HasPrefix(path, "/v1/kv/"), path == "/v1/txn", strings.HasPrefix(path, "/v1/session/"), strings.HasPrefix(path, "/v1/lock/"):
 	case strings.HasPrefix(path, "/v1/history/"):
-		c.lists, c.extended = true, true
+		lists = true
 	default:
-		return class{}, false
+		return false, false
 	}
 	for query != "" {
 		var parameter string
@@ -106,12 +96,11 @@ func classify(target string) (c class, canShare bool) {
 		switch name, _, _ := strings.Cut(parameter, "="); name {
 		case "stale", "consistent", "max_stale", "min_index", "rev", "raw", "cas", "flags", "acquire", "release", "strict":
 		case "recurse", "keys", "separator", "limit", "count":
-			c.lists = true
+			lists = true
 		case "ttl", "session", "keep", "held", "after", "from", "to":
-			c.extended = true
 		default:
-			return class{}, false
+			return false, false
 		}
 	}
-	return c, true
+	return lists, true
 }

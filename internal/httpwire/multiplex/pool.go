@@ -61,12 +61,12 @@ type slot struct {
 // connection, Do calls the fallback function plain and returns its result. That function must send
 // r as an ordinary HTTP request. monitor may be nil.
 func (p *Pool) Do(ctx context.Context, r *Request, monitor Monitor, plain func() (Answer, bool, error)) (a Answer, sent bool, err error) {
-	c, canShare := classify(r.Target)
-	if !canShare || (c.lists && r.Method != http.MethodGet) {
+	lists, canShare := classify(r.Target)
+	if !canShare || (lists && r.Method != http.MethodGet) {
 		return plain()
 	}
-	if r.Method == http.MethodGet && p.declined.skip(r.Target, c.lists) {
-		if a, sent, err = plain(); !c.lists && len(a.Body) <= MaxBody {
+	if r.Method == http.MethodGet && p.declined.skip(r.Target, lists) {
+		if a, sent, err = plain(); !lists && len(a.Body) <= MaxBody {
 			p.declined.forgetKey(r.Target)
 		}
 		return a, sent, err
@@ -84,12 +84,12 @@ func (p *Pool) Do(ctx context.Context, r *Request, monitor Monitor, plain func()
 			conn = s.await(ctx)
 		}
 	}
-	if conn == nil || !conn.Usable() || (c.extended && !conn.extended) {
+	if conn == nil || !conn.Usable() {
 		return plain()
 	}
 	a, sent, err = conn.do(ctx, r, monitor)
 	if r.Method == http.MethodGet && errors.Is(err, ErrElsewhere) {
-		p.declined.note(r.Target, c.lists)
+		p.declined.note(r.Target, lists)
 	}
 	// An idle connection may have died unnoticed. In that case a read is retried, as net/http does.
 	broken := err != nil && ctx.Err() == nil && !errors.Is(err, context.DeadlineExceeded) // a Monitor's error is such a timeout

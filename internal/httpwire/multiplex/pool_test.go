@@ -66,34 +66,31 @@ func TestPool_BurstWaitsBrieflyForASharedConnection(t *testing.T) {
 }
 
 func TestPool_SharesOnlyTheRequestsThatTheServerAccepts(t *testing.T) {
-	const older = "HTTP/1.1 101 Switching Protocols\r\nUpgrade: " + Protocol + "\r\n\r\n"
 	for _, c := range []struct {
 		method, target string
-		older, current bool
+		want           bool
 	}{
-		{"PUT", "/v1/kv/k?cas=1", true, true},
-		{"PUT", "/v1/kv/k?ttl=1h", false, true},
-		{"PUT", "/v1/lock/k?session=s&keep", false, true},
-		{"DELETE", "/v1/lock/k?session=s", false, true},
-		{"GET", "/v1/history/k?to=5", false, true},
-		{"PUT", "/v1/lock/k?session=s&wait=10s", false, false},
-		{"GET", "/v1/history/k?in=backup", false, false},
+		{"PUT", "/v1/kv/k?cas=1", true},
+		{"PUT", "/v1/kv/k?ttl=1h", true},
+		{"PUT", "/v1/lock/k?session=s&keep", true},
+		{"DELETE", "/v1/lock/k?session=s", true},
+		{"GET", "/v1/history/k?to=5", true},
+		{"PUT", "/v1/lock/k?session=s&wait=10s", false},
+		{"GET", "/v1/history/k?in=backup", false},
 	} {
-		for granted, want := range map[string]bool{older: c.older, Granted("n1"): c.current} {
-			synctest.Test(t, func(t *testing.T) {
-				p := &Pool{Dial: dialAfter(0, granted), Host: "host", Header: http.Header{}, DialTimeout: time.Minute, WriteTimeout: time.Second}
-				defer p.Close()
-				p.connect(&p.slots[0], nil)
-				synctest.Wait()
-				shared := true
-				_, _, err := p.Do(t.Context(), &Request{Method: c.method, Target: c.target}, nil, func() (Answer, bool, error) {
-					shared = false
-					return Answer{}, true, nil
-				})
-				if err != nil || shared != want {
-					t.Errorf("%s %s after %q: shared is %v, error %v", c.method, c.target, granted, shared, err)
-				}
+		synctest.Test(t, func(t *testing.T) {
+			p := &Pool{Dial: dialAfter(0, Granted("n1")), Host: "host", Header: http.Header{}, DialTimeout: time.Minute, WriteTimeout: time.Second}
+			defer p.Close()
+			p.connect(&p.slots[0], nil)
+			synctest.Wait()
+			shared := true
+			_, _, err := p.Do(t.Context(), &Request{Method: c.method, Target: c.target}, nil, func() (Answer, bool, error) {
+				shared = false
+				return Answer{}, true, nil
 			})
-		}
+			if err != nil || shared != c.want {
+				t.Errorf("%s %s: shared is %v, error %v", c.method, c.target, shared, err)
+			}
+		})
 	}
 }

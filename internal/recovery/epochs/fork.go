@@ -177,8 +177,6 @@ type Promotion struct {
 	Committed uint64 `json:"committed,omitempty"`
 	// Applied is the last entry that the seed knew to be committed when it sealed the promotion.
 	Applied LogPosition `json:"applied,omitzero"`
-	// PauseLocks is always sent, because a seed of protocol version 10 otherwise lets the pause of locks end by itself.
-	PauseLocks bool `json:"pause_locks,omitempty"`
 	// Reclaims is set if the seed is a fenced voter; see Fork.Resumes.
 	Reclaims bool `json:"reclaims,omitempty"`
 }

@@ -19,6 +19,7 @@ var All = []Release{
 	{"86617af0", 10, 16},
 	{"752db727", 10, 16},
 	{"b5c46f9f", 10, 16},
+	{"77dac9a3", 11, 16},
 }
 
 // Last returns the newest release.

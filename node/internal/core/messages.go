@@ -12,10 +12,10 @@ type Pong struct {
 	// Leader is the ID of the leader that the node knows in Term, which may be the node itself.
 	Leader string `json:"leader"`
 	Term   uint64 `json:"term"`
-	// Disk and Kept answer Inquiry.Disk and Inquiry.Without. They are unset if the question was not
+	// Disk and Kept answer Inquiry.Disk and Inquiry.Without. They are zero if the question was not
 	// asked.
 	Disk command.DiskState `json:"disk,omitempty"`
-	Kept *bool             `json:"kept,omitempty"`
+	Kept bool              `json:"kept"` // the last release would take a missing field for true
 	// LeaderAddr answers Inquiry.Detached.
 	LeaderAddr string `json:"leader_addr,omitempty"`
 	// WitnessWaitOver is the result of request.WitnessGate.IsWaitOver.

@@ -108,8 +108,6 @@ type StateReader interface {
 	Configuration() (raft.Configuration, uint64)
 	// Protocol returns the lowest protocol version among the members.
 	Protocol() uint32
-	// ProtocolUsed returns the protocol version that the state's contents require.
-	ProtocolUsed() (uint32, error)
 	// Forks returns, in order, where each epoch after the first one began.
 	Forks() []epochs.Fork
 
@@ -135,10 +133,8 @@ type StateReader interface {
 	// FeedsJournal reports whether this is a learner from which the backup or a journal was last written.
 	FeedsJournal() bool
 
-	// HasResults reports whether the result of any write with an idempotency key is stored.
-	HasResults() bool
-	// HasUsedProtocol reports whether a command of the given protocol version or a higher one has been applied.
-	HasUsedProtocol(protocol uint32) bool
+	// ProtocolUsed returns the protocol version whose rules the state follows.
+	ProtocolUsed() uint32
 	// DataBytes returns the size of the live keys and values.
 	DataBytes() uint64
 	// Corruptions returns the corruption that has been found. CorruptionFound is signaled at each new finding.

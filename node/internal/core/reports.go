@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/condition"
 )
 
 // Report is the status that a member sends to the leader with each freshness probe.
@@ -107,7 +106,7 @@ func (r *Reported) Confirms(revision, applied uint64) bool {
 // Diverged reports whether the member's state is known to differ from the leader's. The member may
 // know that although this leader no longer has the history to compare it.
 func (r *Reported) Diverged() bool {
-	return r.Differs != 0 || r.HasDiverged || condition.OlderMemberDiverged(r.Degraded)
+	return r.Differs != 0 || r.HasDiverged
 }
 
 // Missing returns the number of entries that the leader had applied and that were not in the

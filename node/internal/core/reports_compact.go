@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-// compactNoRoom stands for command.NoRoomForCopy, which a healthy learner may send to an older leader with every probe for months.
+// compactNoRoom stands for command.NoRoomForCopy, which a healthy learner may send with every probe for months.
 const compactNoRoom = "disk"
 
 // EncodeCompact encodes a report for MethodCompactProbe, in about a fifth of the size of its JSON.
@@ -53,11 +53,7 @@ func DecodeCompactReport(b []byte) (r Report, err error) {
 	}
 	r.StalenessMS, r.DiskLatencyMS, r.Priority = f.Varint(), f.Varint(), int(f.Varint())
 	r.Disk, r.Degraded = command.DiskState(f.Bytes()), string(f.Bytes())
-	r.NoEdges = len(f.Left) > 0 && f.Byte() == 1 // older versions do not send it
-	if len(f.Left) > 0 {                         // likewise
-		r.Problem = string(f.Bytes())
-	}
-	r.FeedsJournal = len(f.Left) > 0 && f.Byte() == 1
+	r.NoEdges, r.Problem, r.FeedsJournal = f.Byte() == 1, string(f.Bytes()), f.Byte() == 1
 	r.HasDiverged = len(f.Left) > 0 && f.Byte() == 1
 	if r.Problem == compactNoRoom {
 		r.Problem = command.NoRoomForCopy

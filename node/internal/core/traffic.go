@@ -50,7 +50,6 @@ var requestNames = map[uint8]string{
 	peerproto.MethodProposeTraced: "write",
 	peerproto.MethodDecided:       "write",
 	peerproto.MethodReadIndex:     "read",
-	peerproto.MethodLeaseIndex:    "read",
 	peerproto.MethodProbe:         "probe",
 	peerproto.MethodCompactProbe:  "probe",
 	peerproto.MethodJoin:          "join",

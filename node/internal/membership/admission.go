@@ -133,7 +133,7 @@ func (ro *Roster) admit(ctx context.Context, j join, cluster command.Cluster, me
 	if m.Role.MayVote() && m.Site != cluster.HomeSite {
 		return "", command.ErrNotHome.With("%s is at site %s, but the home site is %s", m.Name, m.Site, cluster.HomeSite)
 	}
-	if err := ro.checkProtocol(m, members); err != nil {
+	if err := command.CheckProtocol(m.Name, m.Level, ro.state.ProtocolUsed()); err != nil {
 		return "", err
 	}
 
@@ -170,27 +170,6 @@ func (ro *Roster) admit(ctx context.Context, j join, cluster command.Cluster, me
 		}
 	}
 	return former, nil
-}
-
-// checkProtocol rejects a node whose protocol version is lower than the cluster's. As an exception, an
-// existing member may be downgraded as long as the cluster has not written anything that needs the
-// higher version.
-func (ro *Roster) checkProtocol(m command.Member, members []command.Member) error {
-	if m.Level < command.MinProtocol {
-		return command.TooOld(m.Name, m.Level)
-	}
-	needed := ro.state.Protocol()
-	if m.Level < needed && slices.ContainsFunc(members, func(old command.Member) bool { return old.ID == m.ID }) {
-		used, err := ro.state.ProtocolUsed()
-		if err != nil {
-			return err
-		}
-		needed = min(needed, used)
-	}
-	if m.Level < needed {
-		return command.ErrCommandLevel.With("%s supports protocol version %d, but the cluster requires version %d", m.Name, m.Level, needed)
-	}
-	return nil
 }
 
 // add puts m into the members table and the Raft configuration. If former is set, add first removes

@@ -32,9 +32,7 @@ func DataKept(ctx context.Context, cfg core.Config, t core.Caller) error {
 			return errors.New("no other member is known")
 		}
 		p, err := core.Ask[core.Pong](ctx, t, addr, peerproto.MethodPing, core.Inquiry{Without: cfg.Self.Name})
-		switch {
-		case err != nil:
-		case p.Kept == nil && p.Leader == "", p.Kept != nil && !*p.Kept: // older versions do not set Kept
+		if err == nil && !p.Kept {
 			err = fmt.Errorf("%s cannot confirm that a majority of the voters has the data", addr)
 		}
 		return err
@@ -60,8 +58,7 @@ func (pe *Peers) AnswerPing(ctx context.Context, from command.Hello, q core.Inqu
 	}
 	if q.Without != "" {
 		// The caller may go on to fetch this node's state, or to compare its own with it.
-		kept := pe.majorityHasData(ctx, q.Without) && pe.verifier.SharesHistory(ctx)
-		p.Kept = &kept
+		p.Kept = pe.majorityHasData(ctx, q.Without) && pe.verifier.SharesHistory(ctx)
 	}
 	return p
 }
@@ -123,5 +120,5 @@ func (pe *Peers) hasData(ctx context.Context, id string) bool {
 		return !pe.disk.ProbeDisk().Down()
 	}
 	p, err := core.AskMember[core.Pong](ctx, pe.transport, id, peerproto.MethodPing, core.Inquiry{Disk: true})
-	return err == nil && !p.Disk.Down() && (p.Disk != "" || p.Leader != "") // older versions do not set Disk
+	return err == nil && p.Disk != "" && !p.Disk.Down()
 }

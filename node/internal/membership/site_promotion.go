@@ -103,7 +103,6 @@ func (pm *Promotion) PromoteSite(ctx context.Context, site, confirm string, forc
 	if strings.TrimSuffix(confirm, command.ConfirmPauseLocks) != plan.Confirm {
 		return plan, command.ErrPlanChanged.With("the current plan's confirmation is %s, but %s was given", plan.Confirm, confirm)
 	}
-	request.PauseLocks = true
 	pm.Log.Warn("promoting a site", "site", site, "seed", plan.Seed, "source", plan.Source, "revision", plan.Revision, "epoch", plan.Epoch)
 	if err := pm.sendPromotion(ctx, plan, request); err != nil {
 		if errors.Is(err, command.ErrNotReady) && retry.Sleep(ctx, reachTimeout) {

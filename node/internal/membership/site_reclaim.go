@@ -41,7 +41,7 @@ func (pm *Promotion) Reclaim(ctx context.Context) error {
 	if err := pm.verifySeed(); err != nil {
 		return err
 	}
-	p := epochs.Promotion{Epoch: pm.latestEpoch() + 1, Index: own.LastIndex, Term: own.LastTerm, PauseLocks: true, Reclaims: true}
+	p := epochs.Promotion{Epoch: pm.latestEpoch() + 1, Index: own.LastIndex, Term: own.LastTerm, Reclaims: true}
 	why := command.ErrStopping.With("%s is becoming the home site again", own.Site)
 	err := pm.fence.FenceAfter(why, func() error { return pm.sealPromotion(p) })
 	if err == nil {

@@ -51,7 +51,6 @@ func (wg *WriteGate) submit(ctx context.Context, w groupcommit.Write) (res comma
 		},
 		stageCommit: {
 			a.awaitTurn,        // lets large writes, restores and changes of restrictions in one at a time
-			a.enableRules,      // raises the cluster's protocol version if the write needs newer rules
 			a.reserveRoom,      // waits for the disk space that deletes take
 			a.commit,           // joins a group commit, which makes the last checks in AdmitWrite
 			a.withholdLostLock, // keeps a stored result from confirming a lock that is in doubt

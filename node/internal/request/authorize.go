@@ -29,9 +29,7 @@ type SiteRules struct {
 	Policies      command.SitePolicies
 	Labels        command.SiteLabels
 	kept          keptrules.AllKeptPolicies
-	// proofsRequired is true if command.SettingProofsRequired is set, so that forwarded requests
-	// must carry the client's credentials.
-	proofsRequired bool
+	usesACLs      bool // the cluster or one of its voters enforces them
 }
 
 // Authorizer runs on the leader, and applies site policies and ACLs to requests that other nodes
@@ -70,18 +68,13 @@ func (az *Authorizer) CurrentSiteRules() (*SiteRules, error) {
 	if rules.kept, err = keptrules.ReadKeptPolicies(v); err != nil {
 		return nil, err
 	}
-	_, since, err := v.Setting(command.SettingProofsRequired)
+	acls, _, err := command.ReadACLSetting(v)
 	if err != nil {
 		return nil, err
 	}
-	rules.proofsRequired = since > 0
+	rules.usesACLs = acls.Mode.Enforces() || len(acls.StricterThan(command.ACLOff)) > 0
 	az.cached.Store(rules)
 	return rules, nil
-}
-
-func (az *Authorizer) requiresProofs() bool {
-	rules, err := az.CurrentSiteRules()
-	return err == nil && rules.proofsRequired
 }
 
 // EdgeRestriction returns the policy that restricts the edges of a site, or nil.
@@ -126,19 +119,13 @@ func (r *SiteRules) KeptSubset(site string) command.Subset {
 // received the command, and that node's site.
 func (r *SiteRules) origin(a *command.Author, c command.Command, node, site string) *command.Author {
 	if a == nil && (len(r.Policies) == 0 || !command.IsData(c)) {
-		return nil // authors take space, and prevent a downgrade to the first release
+		return nil // authors take space
 	}
 	var with command.Author
 	if a != nil {
 		with = *a
 	}
 	with.Node, with.Site, with.Expired = node, site, false
-	// Earlier releases drop these fields from the author of a Transfer command, so their state
-	// would diverge. Those releases cannot be members if credentials are required or a site policy
-	// exists.
-	if _, transfer := c.(*command.RemoteCopy); transfer && !r.proofsRequired && len(r.Policies) == 0 {
-		with.Node, with.Site = "", ""
-	}
 	return &with
 }
 
@@ -150,7 +137,7 @@ func (az *Authorizer) MayRunJobs(writes bool) bool {
 	if site := az.Cfg.Self.Site; err != nil || rules.forWrites(rules.Restriction(site), site, false) != nil {
 		return false
 	}
-	return !writes || !rules.proofsRequired || az.votesAtHome(command.Hello{ID: az.ID}, rules.Home)
+	return !writes || !rules.usesACLs || az.votesAtHome(command.Hello{ID: az.ID}, rules.Home)
 }
 
 // votesAtHome reports whether a peer is a voter, or a spare that may become one.
@@ -190,7 +177,7 @@ func (az *Authorizer) authorize(ctx context.Context, from command.Hello, f prove
 		return az.authorizeEdge(ctx, rules, from, *edge, f)
 	}
 	f.Node, f.Site = az.nameAndSite(from)
-	f.Proof, f.Voter, f.Lenient = provenance.ProofOf(ctx), az.votesAtHome(from, rules.Home), !rules.proofsRequired
+	f.Proof, f.Voter = provenance.ProofOf(ctx), az.votesAtHome(from, rules.Home)
 	unprovenWrite := f.Action == provenance.ActionWrite && f.Proof == nil
 	if unprovenWrite && (az.isHousekeeping(from.ID, f.Command) || az.reportsOwnStorage(from.ID, f.Command) || az.withdrawsOwnWaiter(f.Site, f.Command)) {
 		return nil, nil

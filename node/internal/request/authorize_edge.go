@@ -28,7 +28,7 @@ func (az *Authorizer) authorizeEdge(
 	if recordsOnlyUses(f.Command) || az.withdrawsOwnWaiter(edge.Site, f.Command) {
 		return nil, nil
 	}
-	f.Node, f.Site, f.Proof, f.Voter, f.Lenient = edge.Node, edge.Site, provenance.ProofOf(ctx), false, false
+	f.Node, f.Site, f.Proof, f.Voter = edge.Node, edge.Site, provenance.ProofOf(ctx), false
 	author, err := az.applyPolicyAndACL(ctx, rules.forWrites(policy, edge.Site, true), &f)
 	if err != nil {
 		return nil, err

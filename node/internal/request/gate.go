@@ -63,8 +63,8 @@ func (wg *WriteGate) AdmitWrite(w groupcommit.Write) error {
 	if w.Grows && wg.state.Revision() == 0 { // undo needs a revision before the first key
 		return command.ErrNotLeader.With("the new cluster has not recorded itself yet")
 	}
-	if err := checkProtocol(wg.state, w.Protocol); err != nil {
-		return err
+	if w.Protocol > command.MinProtocol && w.Protocol > wg.state.Protocol() {
+		return command.ErrCommandLevel.With("this write requires protocol version %d, which a member does not support", w.Protocol)
 	}
 	if err := wg.disk.CheckWrite(w); err != nil {
 		return err
@@ -74,21 +74,6 @@ func (wg *WriteGate) AdmitWrite(w groupcommit.Write) error {
 	}
 	if size := wg.state.DataBytes(); size >= wg.Cfg.MaxData && !core.HasResultOf(wg.state, w.Once) {
 		return command.ErrDataFull.With("%d of %d bytes", size, wg.Cfg.MaxData)
-	}
-	return nil
-}
-
-// checkProtocol returns command.ErrCommandLevel unless all members support a write's protocol version, which may be 0.
-// While the members are unknown, it returns command.ErrNotLeader, so that the write is tried again.
-func checkProtocol(state core.StateReader, protocol uint32) error {
-	if protocol == 0 {
-		return nil
-	}
-	switch supported := state.Protocol(); {
-	case supported == 0:
-		return command.ErrNotLeader.With("the new cluster has not recorded its members yet")
-	case supported < protocol:
-		return command.ErrCommandLevel.With("this write requires protocol version %d, but a member supports only version %d", protocol, supported)
 	}
 	return nil
 }
@@ -111,7 +96,7 @@ func (wg *WriteGate) commitOwn(c command.Command) (command.Result, error) {
 // disk blocks new deadlines, but not the deletes that renewals need.
 func (wg *WriteGate) SetSessionDeadlines(ctx context.Context, term uint64, deadlines ...command.SessionDeadline) error {
 	_, err := wg.group.Submit(ctx, groupcommit.Write{
-		Term: term, Protocol: command.ProtocolFleets, Adds: len(deadlines) > 0 && deadlines[0].At != 0,
+		Term: term, Adds: len(deadlines) > 0 && deadlines[0].At != 0,
 		Encoded: command.Append(nil, &command.SetSessionDeadlines{Deadlines: deadlines}),
 	})
 	return err

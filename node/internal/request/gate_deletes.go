@@ -111,7 +111,7 @@ func (b *DeleteBudget) shouldLogRejection(now time.Time) bool {
 // SubmitWithRoom commits a write with which the leader itself expires keys or a session.
 func (wg *WriteGate) SubmitWithRoom(ctx context.Context, w groupcommit.Write) error {
 	a := admission{WriteGate: wg, ctx: ctx, w: w}
-	return a.run(stageCommit, []func() error{a.enableRules, a.reserveRoom, a.commit})
+	return a.run(stageCommit, []func() error{a.reserveRoom, a.commit})
 }
 
 // reserveRoom waits until the disks have room to record the deletes of the write.
@@ -196,12 +196,7 @@ func (wg *WriteGate) checkRoomToDelete(need uint64, advice string) error {
 
 // ExpireSession destroys a session whose TTL has run out, if this node still leads in term.
 func (wg *WriteGate) ExpireSession(term uint64, id string) error {
-	c := &command.SessionDestroy{ID: id, Expired: wg.state.HasUsedProtocol(command.ProtocolFleets)}
-	if c.Expired { // the session may hold a place in a semaphore
-		if err := wg.raiseProtocol(wg.Ctx, term, useLockRules); err != nil {
-			return err
-		}
-	}
+	c := &command.SessionDestroy{ID: id, Expired: true}
 	w := groupcommit.Write{Term: term, Ends: id, Encoded: command.Append(nil, c)}
 	err := wg.SubmitWithRoom(wg.Ctx, w)
 	if errors.Is(err, command.ErrDiskFull) && wg.Deletes.shouldLogRejection(time.Now()) {

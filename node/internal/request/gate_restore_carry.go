@@ -56,9 +56,6 @@ func (wg *WriteGate) submitRestore(ctx context.Context, w groupcommit.Write) (co
 	if clock == nil {
 		return command.Result{}, command.ErrNotLeader
 	}
-	if err := wg.raiseProtocolFor(ctx, w); err != nil {
-		return command.Result{}, err
-	}
 	if err := wg.group.Drain(ctx); err != nil {
 		return command.Result{}, err
 	}

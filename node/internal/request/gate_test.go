@@ -101,8 +101,8 @@ type atProtocol struct {
 func (s atProtocol) Protocol() uint32 { return s.protocol }
 
 func TestWriteGate_RejectsACommandThatAMemberCannotDecode(t *testing.T) {
-	gate := WriteGate{Env: coretest.Env(core.Config{}), state: atProtocol{protocol: 4}, disk: roomyDisk{}}
-	for protocol, want := range map[uint32]error{0: nil, 4: nil, 5: command.ErrCommandLevel} {
+	gate := WriteGate{Env: coretest.Env(core.Config{}), state: atProtocol{protocol: command.MinProtocol}, disk: roomyDisk{}}
+	for protocol, want := range map[uint32]error{0: nil, command.MinProtocol: nil, command.MinProtocol + 1: command.ErrCommandLevel} {
 		if err := gate.AdmitWrite(groupcommit.Write{Protocol: protocol}); !errors.Is(err, want) {
 			t.Errorf("a command of protocol version %d: %v, want %v", protocol, err, want)
 		}

@@ -206,8 +206,6 @@ func (pr *Proposer) sendToLeader(ctx context.Context, tracked *pending.Write, w 
 
 	switch {
 	case errors.Is(err, command.ErrOutcomeUnknown):
-	case errors.Is(err, command.ErrInvalidCommand): // an older leader cannot decode a newer write
-		err = cmp.Or(checkProtocol(pr.state, w.Protocol), err)
 	case errors.Is(err, command.ErrPeer):
 		err = command.ErrOutcomeUnknown.With("%v", err)
 	case errors.Is(err, context.Canceled) && ctx.Err() == nil:
@@ -224,10 +222,7 @@ func (pr *Proposer) AnswerPropose(ctx context.Context, from command.Hello, req [
 	}
 	w := groupcommit.Write{Term: binary.BigEndian.Uint64(req), Encoded: req[8:]}
 	p, err := pr.authorizeProposal(ctx, from, &w)
-	if errors.Is(err, command.ErrForbidden) && provenance.ProofOf(ctx) == nil && pr.authorizer.requiresProofs() {
-		return nil, err // see CallMember
-	} else if errors.Is(err, command.ErrForbidden) {
-		// Earlier releases treat a rejection as final only if it is encoded as a result.
+	if errors.Is(err, command.ErrForbidden) { // encoded as a result, it is final for the sender
 		return command.AppendResult(nil, command.Result{Err: err}), nil
 	} else if err != nil {
 		return nil, err

@@ -296,30 +296,19 @@ func (rd *Reader) RemoteIndex(parent context.Context, method uint8, req []byte) 
 	if err != nil {
 		return ReadIndex{}, nil, err
 	}
-	p, age, rest, err := decodeReadIndex(answer)
+	p, rest, err = decodeReadIndex(answer)
 	if err != nil {
 		return ReadIndex{}, nil, err
 	}
-	if had > p.Index {
-		if method == peerproto.MethodReadIndex {
-			// The leader's commit index covers every entry that was ever committed.
-			why := fmt.Sprintf("%s has applied entry %d, but the cluster has only reached entry %d", rd.Cfg.Self.Name, had, p.Index)
-			return ReadIndex{}, nil, rd.fence.MarkAhead(why)
-		}
-		// This node has applied more than the returned index. A leader of protocol 10 may answer a
-		// probe just after it was replaced, so ask again with a request that it must confirm.
-		p, _, err = rd.RemoteIndex(parent, peerproto.MethodReadIndex, nil)
-		return p, rest, err
+	if had > p.Index { // the leader's commit index covers every entry that was ever committed
+		why := fmt.Sprintf("%s has applied entry %d, but the cluster has only reached entry %d", rd.Cfg.Self.Name, had, p.Index)
+		return ReadIndex{}, nil, rd.fence.MarkAhead(why)
 	}
-	p.Leader = leader
-	// The variable age is an upper bound on how long before its response a leader of protocol 10 started
-	// confirming its leadership. The leader responded after the request was sent. Subtracting age
-	// from the send time can therefore make AsOf too early, but never too late.
-	p.AsOf = sent.Before(age)
+	p.Leader, p.AsOf = leader, sent
 	return p, rest, nil
 }
 
-// AnswerIndex serves MethodReadIndex and MethodLeaseIndex on the leader. The caller is about to
+// AnswerIndex serves MethodReadIndex on the leader. The caller is about to
 // wait for the index, so any entries that are being batched for it are sent immediately.
 func (rd *Reader) AnswerIndex(ctx context.Context, from string) ([]byte, error) {
 	rd.transport.Hurry(from)
@@ -334,14 +323,13 @@ func (rd *Reader) AnswerIndex(ctx context.Context, from string) ([]byte, error) 
 	return b, nil
 }
 
-// ReadIndexSize is the size of an encoded read index: the index, the term and the age of the proof,
-// which is 0 unless a leader of protocol 10 has reused an earlier round.
+// ReadIndexSize is the size of an encoded read index: the index, the term and eight bytes that are unused.
 const ReadIndexSize = 24
 
-func decodeReadIndex(b []byte) (p ReadIndex, age time.Duration, rest []byte, err error) {
+func decodeReadIndex(b []byte) (p ReadIndex, rest []byte, err error) {
 	if len(b) < ReadIndexSize {
-		return ReadIndex{}, 0, nil, errors.New("read index response is truncated")
+		return ReadIndex{}, nil, errors.New("read index response is truncated")
 	}
 	u := binary.BigEndian.Uint64
-	return ReadIndex{Index: u(b), LeaderTerm: u(b[8:])}, time.Duration(u(b[16:])), b[ReadIndexSize:], nil
+	return ReadIndex{Index: u(b), LeaderTerm: u(b[8:])}, b[ReadIndexSize:], nil
 }

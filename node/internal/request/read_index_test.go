@@ -52,23 +52,21 @@ func TestReader_NeverReusesARound(t *testing.T) {
 
 func TestReader_DatesARemoteIndexFromItsRequest(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
-		const age = 50 * time.Millisecond
 		n.Transport.Handle(peerproto.MethodReadIndex, func(ctx context.Context, to string, req []byte) ([]byte, error) {
 			time.Sleep(time.Second / 2)
-			return numbers(100, 2, uint64(age)), nil
+			return numbers(100, 2, 0), nil
 		})
 		sent := n.Cfg.Clock.Monotonic()
 		p, err := l.Reads.ReadIndex(t.Context())
 		coretest.Must(t, err)
-		coretest.Equal(t, "time of the proof", p.AsOf.Monotonic, sent-age)
+		coretest.Equal(t, "time of the proof", p.AsOf.Monotonic, sent)
 	}, coretest.AsLearner)
 }
 
-func TestReader_TakesOnlyAConfirmedIndexAsProofOfARevert(t *testing.T) {
+func TestReader_TakesALowerIndexAsProofOfARevert(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		applied := n.Raft.AppliedIndex()
-		n.Transport.Respond(peerproto.MethodProbe, numbers(applied-1, 2, 0))
-		n.Transport.Respond(peerproto.MethodReadIndex, numbers(applied, 2, 0))
+		n.Transport.Respond(peerproto.MethodProbe, numbers(applied, 2, 0))
 		_, _, err := l.Reads.RemoteIndex(t.Context(), peerproto.MethodProbe, nil)
 		coretest.Must(t, err)
 		coretest.Must(t, n.Facts.FencedOff())

@@ -107,7 +107,7 @@ func (ex *Expirer) expireDue(clock *core.ClusterTime) (wait time.Duration, err e
 	ctx, cancel := context.WithTimeout(ex.Ctx, ex.Cfg.Wait)
 	defer cancel()
 	w := groupcommit.Write{
-		Encoded: command.Append(nil, &c), Protocol: command.ProtocolExpiry,
+		Encoded: command.Append(nil, &c),
 		Deletes: len(c.Deadlines) > 0, Space: uint64(renewal.ExpirySpace*len(c.Deadlines) + 4*bytes),
 	}
 	if err = ex.gate.SubmitWithRoom(ctx, w); full && err == nil {

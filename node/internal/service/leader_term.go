@@ -1,6 +1,8 @@
 package service
 
 import (
+	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -38,8 +40,9 @@ type LeaderLoop struct {
 	}
 
 	preference      preference
-	applied         uint64 // the applied index when confirmService last saw progress
-	transfersBefore uint64 // the number of leadership transfers that had finished when the term began
+	raising         atomic.Bool // see raiseProtocol
+	applied         uint64      // the applied index when confirmService last saw progress
+	transfersBefore uint64      // the number of leadership transfers that had finished when the term began
 }
 
 // Run calls beginLeading and endLeading as this node gains and loses leadership, until the node
@@ -66,6 +69,7 @@ func (ld *LeaderLoop) Run() {
 		}
 		if term != 0 {
 			ld.confirmService()
+			ld.raiseProtocol(term)
 			ld.prefer()
 		}
 		select {
@@ -94,6 +98,28 @@ func (ld *LeaderLoop) confirmService() {
 	}
 }
 
+// raiseProtocol begins the rules of a protocol version once all members support it, which rules out their downgrade.
+// It does not block.
+func (ld *LeaderLoop) raiseProtocol(term uint64) {
+	protocol := min(ld.state.Protocol(), command.Protocol)
+	if protocol <= ld.state.ProtocolUsed() || slices.ContainsFunc(ld.cluster.Servers(), ld.lacksRecord) || !ld.raising.CompareAndSwap(false, true) {
+		return
+	}
+	ld.Spawn(func() {
+		defer ld.raising.Store(false)
+		w := groupcommit.Write{Term: term, Protocol: protocol, Encoded: command.Append(nil, command.RaiseTo(protocol))}
+		if _, err := ld.group.Submit(ld.Ctx, w); err == nil { // otherwise the next tick tries again
+			ld.Log.Info("raised the cluster's protocol version, which all members support", "protocol", protocol)
+		}
+	})
+}
+
+// lacksRecord reports whether a server of Raft's configuration is not among the members, so that its version is unknown.
+func (ld *LeaderLoop) lacksRecord(s raft.Server) bool {
+	_, ok := ld.cluster.Member(string(s.ID))
+	return !ok
+}
+
 // beginLeading proposes the first command of the term, admits writes after it, and waits until the
 // command is applied. It then starts the work that only the leader does. It returns false if
 // leadership was lost in the meantime.
@@ -103,6 +129,9 @@ func (ld *LeaderLoop) beginLeading(term uint64) bool {
 	ld.reports.Clear() // a late report from an earlier term would make a live member look dead
 	ld.verifier.TrustOwnState()
 	entry := command.Append(logentry.NewEntry(0), &command.Term{})
+	if ld.state.ProtocolUsed() < command.MinProtocol { // every member that gets entries can follow
+		entry = command.Append(entry, command.RaiseTo(command.MinProtocol))
+	}
 	unrecorded := ld.keeper.unrecordedTime()
 	stamp, wall := ld.cluster.Stamp()
 	logentry.SetTime(entry, stamp+command.Stamp(unrecorded), wall)

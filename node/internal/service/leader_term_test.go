@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
@@ -63,5 +64,34 @@ func TestLeaderLoop_StopsClusterTimeTemporarilyWhenProbesCease(t *testing.T) {
 		n.Report("n2")
 		coretest.Equal(t, "after the last probe", clusterTimeIn(l, core.BlockedPortTimeout), core.VoterSilence)
 		coretest.Equal(t, "after the timeout", clusterTimeIn(l, 5*time.Second), 5*time.Second)
+	})
+}
+
+func TestLeaderLoop_RaisesTheProtocolOnceAllMembersSupportIt(t *testing.T) {
+	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
+		upgrade := func(protocol uint32) {
+			t.Helper()
+			m := n.Store.Members()[0]
+			m.Level = protocol
+			coretest.Must(t, l.Gate.SubmitOwn(&command.MemberSet{Member: m}))
+			synctest.Sleep(time.Second)
+		}
+		coretest.Equal(t, "after its formation", n.Store.ProtocolUsed(), 0)
+		elect(n, l)
+		coretest.Equal(t, "before the term's first write", n.Store.ProtocolUsed(), command.MinProtocol)
+		upgrade(command.MinProtocol)
+		coretest.Equal(t, "with a member of the last release", n.Store.ProtocolUsed(), command.MinProtocol)
+		upgrade(command.Protocol)
+		coretest.Equal(t, "after the last upgrade", n.Store.ProtocolUsed(), command.Protocol)
+		applied, _ := n.Store.Applied()
+		synctest.Sleep(time.Minute)
+		later, _ := n.Store.Applied()
+		coretest.Equal(t, "later entries", later, applied)
+	}, func(n *coretest.Node) { n.Cfg.Self.Level = command.MinProtocol - 1 })
+}
+
+func TestNewCluster_BeginsWithTheRulesOfItsMembers(t *testing.T) {
+	coretest.Run(t, func(t *testing.T, n *coretest.Node, _ *Layer) {
+		coretest.Equal(t, "protocol version", n.Store.ProtocolUsed(), command.Protocol)
 	})
 }

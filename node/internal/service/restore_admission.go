@@ -14,7 +14,7 @@ import (
 // A restore preserves the records of edges, lockouts and join tokens as they are when the snapshot
 // file is spooled. It would undo a later change, and so bring back a removed edge or lose a new
 // one. The node that runs the restore therefore records such changes, and repeats them afterward.
-// A change of restrictions fails the restore instead, unless the leader is too old; see request/gate_restore_restrictions.go.
+// A change of restrictions fails the restore instead; see request/gate_restore_restrictions.go.
 
 // admissionRecord is the last change of such a record, and the index of its entry.
 type admissionRecord struct {

@@ -60,10 +60,7 @@ type Meta struct {
 	// Changes and ChangeBytes are the number and the encoded size of all changes ever made.
 	Changes     uint64 `json:"changes"`
 	ChangeBytes uint64 `json:"change_bytes"`
-	// Authored is set if any change may have an author.
-	Authored bool `json:"authored,omitempty"`
-	// Protocol is the highest protocol version that the state has used, if that is command.ProtocolExpiry or
-	// higher. Otherwise it is 0, or command.ProtocolQueues if a restore has dropped the record of their use.
+	// Protocol is the protocol version whose rules the state follows. Below command.ProtocolExpiry, it has no meaning.
 	Protocol uint32 `json:"level,omitempty"`
 
 	Cluster    command.Cluster `json:"cluster"`
@@ -75,10 +72,10 @@ type Meta struct {
 	Outages command.Outages `json:"outages,omitempty"`
 }
 
-// DecodeMeta decodes the RecordState record. It reports all formats from Format to LockRulesFormat as Format.
+// DecodeMeta decodes the RecordState record. It reports all formats from Format to RaisedFormat as Format.
 func DecodeMeta(b []byte) (m Meta, err error) {
 	err = DecodeJSON("state", b, &m)
-	if m.Format > Format && m.Format <= LockRulesFormat {
+	if m.Format > Format && m.Format <= RaisedFormat {
 		m.Format = Format
 	}
 	return m, err

@@ -21,22 +21,13 @@ import (
 // only a position.
 const Format = 3
 
-// ExtendedFormat is Format with features that the first release does not know: changes with an
-// author (Meta.Authored) or history that still has to be backfilled (Local.Floor). The higher
-// number makes older builds reject the file, instead of treating it as corrupt or as complete.
-const ExtendedFormat = 4
-
-// ExpiryFormat is ExtendedFormat for a state that has used command.ProtocolExpiry (Meta.Protocol). Its
-// records may have a TTL.
-const ExpiryFormat = 5
-
-// FleetsFormat is ExpiryFormat for a state that has used command.ProtocolFleets (Meta.Protocol). Its
-// encoding is the same, but older builds would misread its settings and expose keys.
-const FleetsFormat = 6
-
-// LockRulesFormat is FleetsFormat for a state that has used command.ProtocolLockRules. Its encoding is the
-// same, but older builds would apply later deletes differently.
-const LockRulesFormat = 7
+// The formats after Format only add to its encoding. Their numbers make a build reject a file that it would misread.
+const (
+	// ReleasedFormat is the highest format that a build of command.MinProtocol opens.
+	ReleasedFormat = 7
+	// RaisedFormat is the format of a state that follows the rules of a later protocol version (Meta.Protocol).
+	RaisedFormat = 8
+)
 
 // MaxFrameSize limits a frame of a state transfer. It is far above the size of a page that holds the
 // largest possible change.
@@ -46,7 +37,7 @@ const MaxFrameSize = 64 << 20
 func CheckFormat(format int) error {
 	switch {
 	case format > Format:
-		return fmt.Errorf("state format %d is newer than this version supports (format %d); use a newer holdfast", format, LockRulesFormat)
+		return fmt.Errorf("state format %d is newer than this version supports (format %d); use a newer holdfast", format, RaisedFormat)
 	case format < Format:
 		return fmt.Errorf("state format %d is older than this version supports (format %d); move the data directory away so that the node joins as a new member"+
 			command.KeepDataDir, format, Format)

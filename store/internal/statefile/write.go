@@ -267,19 +267,9 @@ func PutLocal(tx *bbolt.Tx, l schema.Local) error {
 // PutMeta stores m with the format that the file needs, and the members if setMembers is set.
 func PutMeta(tx *bbolt.Tx, m schema.Meta, members []schema.Member, setMembers bool) error {
 	b := tx.Bucket(schema.BucketMeta)
-	l, err := LoadLocal(tx)
-	if err != nil {
-		return err
-	}
-	switch {
-	case m.Protocol >= command.ProtocolLockRules:
-		m.Format = schema.LockRulesFormat
-	case m.Protocol >= command.ProtocolFleets:
-		m.Format = schema.FleetsFormat
-	case m.Protocol >= command.ProtocolExpiry:
-		m.Format = schema.ExpiryFormat
-	case l.Floor > 0 || m.Authored:
-		m.Format = schema.ExtendedFormat
+	m.Format = schema.ReleasedFormat
+	if m.Protocol > command.MinProtocol {
+		m.Format = schema.RaisedFormat
 	}
 	if setMembers {
 		if err := b.Put(schema.RecordMembers, schema.EncodeJSON(members)); err != nil {

@@ -56,7 +56,7 @@ lose the token, see "holdfast acl reset".`,
 			return err
 		}
 		defer c.Close()
-		if status, _, _ := c.ACLStatus(cmd.Context()); len(status.DenyingNodes) > 0 { // earlier versions have no mode
+		if status, _, _ := c.ACLStatus(cmd.Context()); len(status.DenyingNodes) > 0 {
 			cliutil.Warner(cmd)("the cluster's ACL mode is allow, so clients without a token can use all keys at other nodes until you run holdfast acl mode deny")
 		}
 		warnOfOldACLMode(cmd, c)

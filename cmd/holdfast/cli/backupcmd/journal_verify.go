@@ -58,8 +58,6 @@ be read.`,
 	}
 	files.AddIdentity(cmd)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	cmd.Flags().Bool("strict", true, "no effect")
-	cmd.Flags().Lookup("strict").Hidden = true
 	return cmd
 }
 

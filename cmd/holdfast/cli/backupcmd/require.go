@@ -67,9 +67,6 @@ status" lists the prefixes.`,
 		if len(b.Unshared) > 0 {
 			cliutil.Warner(cmd)(backupcoverage.DescribeUnshared(b.Unshared) + "; " + command.SharedAccessRemedy)
 		}
-		if err := checkWriterVersions(cmd, c, r); err != nil {
-			return err
-		}
 
 		if err := review.Run(cmd, "", func(ctx context.Context) error {
 			return cliutil.IfUnchanged(ctx, b.RequiredIndex, func(ctx context.Context) error { return c.SetJournalRequirement(ctx, r) })
@@ -82,20 +79,6 @@ status" lists the prefixes.`,
 		}
 		return conn.Line(cmd, r, "writes under %q wait up to %s for %s", prefix, r.Wait, r.Journaled)
 	})
-}
-
-// checkWriterVersions objects to requiring a journal whose writer cannot read all that the cluster may send it.
-func checkWriterVersions(cmd *cobra.Command, c *client.Client, r command.JournalRequirement) error {
-	names, _ := command.ParseJournaled(r.Journaled) // the node rejects an invalid list
-	journals, _ := c.Journals(cmd.Context())        // the token may not list them
-	for _, j := range journals {
-		if j.Outdated && slices.Contains(names, j.Name) {
-			hazard := fmt.Sprintf("the writer of journal %s runs an older release, and fails at its next base snapshot, as do the writes that require it",
-				j.Name)
-			return problem.New("upgrade the writer first", "%s", hazard)
-		}
-	}
-	return nil
 }
 
 // requirementRows returns the table of the prefixes that require journals.

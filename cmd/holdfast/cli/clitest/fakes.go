@@ -80,6 +80,7 @@ func (n *FakeNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("X-Holdfast-Site", "east")
 	w.Header().Set("X-Holdfast-Applied", fmt.Sprint(n.Index))
 	w.Header().Set("X-Holdfast-Staleness", "30")
+	w.Header().Set("X-Holdfast-History", "0")
 	answer := func(v any) { _ = json.NewEncoder(w).Encode(v) }
 	if prefix, ok := strings.CutPrefix(r.URL.Path, "/v1/bulk/"); ok {
 		w.Header().Set("X-Consul-Index", fmt.Sprint(n.Index))
@@ -200,6 +201,7 @@ func (n *StubNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	n.mu.Unlock()
 	w.Header().Set("X-Consul-Index", "9")
 	w.Header().Set("X-Holdfast-Applied", "9")
+	w.Header().Set("X-Holdfast-History", "0")
 	if n.respond != nil && n.respond(w, r) {
 		return
 	}

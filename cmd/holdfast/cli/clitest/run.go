@@ -175,13 +175,3 @@ func PutNow(l *Node, key, value string) string {
 	l.Request("PUT", "/v1/kv/"+key+"?journaled=backup", value)
 	return time.Now().Format(time.RFC3339Nano)
 }
-
-// Enforce makes the cluster at address enforce safeguards. The token comes from the environment, and so does an empty address.
-func Enforce(t *testing.T, address string) {
-	t.Helper()
-	args := []string{"operator", "safeguards", "enforce"}
-	if address != "" {
-		args = append(args, "--http-addr", address)
-	}
-	Succeed(t, args...)
-}

@@ -36,7 +36,6 @@ var adviceByCode = map[string]string{
 	"data_full":              "delete keys, or raise --max-data-size on every voter",
 	"disk_full":              "delete keys, or free or add disk space on the voters",
 	"diverged":               otherNode + " while this node repairs its replica",
-	"edge_too_old":           "upgrade the edge, its relay and the members; holdfast nodes shows their versions",
 	"edge_unreachable":       "holdfast nodes --wide shows when the edge was last heard from",
 	"fenced":                 "use a node at the new home site; to bring this node back, stop it and run holdfast rejoin",
 	"forbidden":              "holdfast acl can shows the token's permissions, and holdfast sites policies shows each site's restrictions",

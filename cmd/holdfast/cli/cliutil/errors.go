@@ -117,7 +117,7 @@ var rejectionCodes = map[string]bool{
 	command.ErrInvalidRollout.Code: true, command.ErrRolloutNotFound.Code: true, command.ErrRolloutConflict.Code: true,
 	command.ErrNotANumber.Code: true, command.ErrOutOfBounds.Code: true, command.ErrNoTTL.Code: true,
 	command.ErrKeyExists.Code: true, command.ErrKeyLocked.Code: true, command.ErrContended.Code: true,
-	command.ErrQuotaExceeded.Code: true, command.ErrSchemaViolation.Code: true, command.ErrUnknownEdge.Code: true, command.ErrEdgeTooOld.Code: true,
+	command.ErrQuotaExceeded.Code: true, command.ErrSchemaViolation.Code: true, command.ErrUnknownEdge.Code: true,
 
 	// These are returned to a node that tries to join a cluster.
 	command.ErrCommandLevel.Code: true, command.ErrNameInUse.Code: true, command.ErrNotHome.Code: true,

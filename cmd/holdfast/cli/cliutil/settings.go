@@ -40,6 +40,12 @@ func IsSetting(cmd *cobra.Command, f *pflag.Flag) bool {
 	return cmd.Name() == "agent" || cmd.Name() == "dev" || cmd.Root().Flags().Lookup(f.Name) != nil
 }
 
+// HasVariable reports whether the environment can set a flag. It cannot set the agent's --strict, because a forgotten
+// variable would override the refusals of every later start.
+func HasVariable(cmd *cobra.Command, f *pflag.Flag) bool {
+	return IsSetting(cmd, f) && f.Name != "strict"
+}
+
 // ApplySettings sets each flag of cmd that is not on the command line from the environment, or else
 // from the configuration file, if cmd has a --config flag. Empty variables and null values count as
 // unset.
@@ -61,7 +67,7 @@ func ApplySettings(cmd *cobra.Command) (err error) {
 		if err != nil || f.Changed || !IsSetting(cmd, f) {
 			return
 		}
-		if value, inEnvironment := os.LookupEnv(EnvName(f.Name)); value != "" {
+		if value, inEnvironment := os.LookupEnv(EnvName(f.Name)); value != "" && HasVariable(cmd, f) {
 			err = setFlag(cmd, f, EnvName(f.Name), value)
 			_ = cmd.Flags().SetAnnotation(f.Name, fromEnvironment, nil) // the flag exists
 		} else if value, inFile := file[f.Name]; value != nil {

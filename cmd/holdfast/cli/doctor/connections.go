@@ -40,7 +40,7 @@ func (c Cluster) diagnoseConnections(r *report, listed []command.Condition) {
 		if n.NotReady != "" && (n.Unexamined != "" || (len(own) == 0 && !noQuorum)) {
 			// A node without data cannot check tokens, so only its /readyz responds.
 			k := notServing
-			if known := condition.OfOlderNode(condition.Named(name), "", n.NotReady); len(known) > 0 {
+			if known := condition.OfProblemText(condition.Named(name), "", n.NotReady); len(known) > 0 {
 				k = *condition.KindOf(known[0])
 			}
 			r.add(k, name, "%s", n.NotReady)

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // failReads starts a node that accepts writes, and responds to reads with an error.
@@ -58,6 +59,7 @@ func TestRestore_ReportsAFailedRead(t *testing.T) {
 }
 
 func TestUndo_ReportsAFailedCheckOfTheJournalsCluster(t *testing.T) {
+	long.Skip(t)
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a")
 	backup := t.TempDir()
 	clitest.Succeed(t, "backup", "set", "--to", backup)
@@ -68,6 +70,7 @@ func TestUndo_ReportsAFailedCheckOfTheJournalsCluster(t *testing.T) {
 }
 
 func TestMirror_ChecksATakeover(t *testing.T) {
+	long.Skip(t)
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a", "app/b", "other/c")
 	clitest.Succeed(t, "copy", "mirror", "app/", "--to", "here/copy/", "--id", "m")
 	clitest.Succeed(t, "copy", "jobs", "end", "m", "--force", "--yes")
@@ -102,7 +105,6 @@ func TestKVImport_ReportsAnExportThatIsCutAtALineEnd(t *testing.T) {
 
 func TestKVImport_RefillsADeletedPrefixWithoutAnEffect(t *testing.T) {
 	clitest.StartInDirWithKeys(t, "a/1 a/2")
-	clitest.Enforce(t, "")
 	clitest.Succeed(t, "kv", "export", "a/", "-o", "a.json")
 	clitest.Succeed(t, "kv", "delete", "--recurse", "--yes", "a/")
 	clitest.WantNoWarning(t, "kv import a.json")

@@ -104,7 +104,7 @@ func TestKVFiles(t *testing.T) {
 		dir := clitest.DirWith(t, files)
 		kv("sync", dir, "many", beforeDeploy(t, func() { put("many/129", "theirs") })).WantResult(t, 1, `nothing was changed: another client has changed "many/129"`)
 		kv("get", "--recurse", "many").WantOutput(t, "many/129:theirs\n")
-		kv("sync", dir, "many", "--atomic").WantResult(t, 0, "130 created, 1 updated, 0 deleted, 0 unchanged, in 1 transaction")
+		kv("sync", dir, "many").WantResult(t, 0, "130 created, 1 updated, 0 deleted, 0 unchanged, in 1 transaction")
 
 		files["large"] = "small"
 		dir = clitest.DirWith(t, files)

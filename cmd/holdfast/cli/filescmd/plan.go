@@ -44,7 +44,6 @@ func (f *planFlags) add(cmd *cobra.Command, source string) {
 	fs.BoolVar(&f.exitCode, "exit-code", false, fmt.Sprintf("exit with status %d if --dry-run finds any changes", cliutil.ExitDrift))
 	fs.Uint64Var(&f.cas, "cas", 0, "change nothing if PREFIX has changed since this `revision`, which --dry-run prints")
 	fs.BoolVar(&f.diff, "diff", false, "also show how the values differ, which may reveal secrets")
-	fs.Bool("atomic", false, "make all changes in one revision, which the command always does")
 	fs.BoolVar(&f.prune, "prune", false, "delete the keys under PREFIX that are not in the "+source)
 	fs.BoolVar(&f.allowEmpty, "allow-empty", false, "accept an empty "+source+" or entry, although it erases the stored values, or an empty segment in PREFIX")
 	fs.BoolVar(&f.all, "all", false, allHelp)

@@ -57,9 +57,6 @@ func (f *planFlags) explain(cmd *cobra.Command, prefix string, hasChanges bool, 
 		return f.prefixChanged(cmd, prefix)
 	case errors.Is(err, command.ErrCompacted):
 		return problem.New(reviewAgain, "nothing was changed: %w", err)
-	case cliutil.ErrorCode(err) == "unknown_path":
-		return problem.New("upgrade that node, or set --http-addr to one that is upgraded",
-			"nothing was changed, because the node is too old for deploys: %w", err)
 	case !hasChanges:
 		return err
 	case errors.Is(err, command.ErrOutcomeUnknown) || cliutil.ErrorCode(err) == command.ErrPeer.Code || cmd.Context().Err() != nil:

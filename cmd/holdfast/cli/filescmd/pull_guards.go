@@ -145,7 +145,7 @@ func (p *puller) pruning(cmd *cobra.Command, records []command.Record, plan *com
 	}
 	if all := deleted + kept; 2*len(foreign) > all && (kept+len(r.Created) > 0 || !p.allowEmpty) {
 		summary := fmt.Sprintf("--prune deletes %d of the %d files in %s", deleted, all, p.writer.Dir)
-		plan.Add(command.Effect{Kind: command.EffectMassDelete, Summary: summary, Count: deleted, Examples: r.Deleted, Required: len(foreign) == all})
+		plan.Add(command.Effect{Kind: command.EffectMassDelete, Summary: summary, Count: deleted, Examples: r.Deleted})
 	}
 	if !cliutil.MustConfirm(cmd, p.yes) {
 		return ""

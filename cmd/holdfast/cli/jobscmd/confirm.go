@@ -45,7 +45,7 @@ func acceptMassDelete(cmd *cobra.Command, spec *command.JobSpec, plan command.Pl
 	if endsInName(spec.From) || slices.ContainsFunc(spec.To, endsInName) {
 		review.AcceptWith(cmd, "all", command.EffectMassDelete)
 	}
-	if slices.ContainsFunc(plan.Effects, func(e command.Effect) bool { return e.Kind == command.EffectMassDelete && e.Required }) {
+	if slices.ContainsFunc(plan.Effects, remotecopy.DeletesBesideFile) {
 		review.AcceptWith(cmd, "allow-empty", command.EffectMassDelete)
 	}
 }

@@ -33,7 +33,7 @@ func TestAdvanceRevision_IsPassedByARestoreOfAnEarlierPoint(t *testing.T) {
 	}
 	old.Stop = func() error { return nil } // for the cleanup
 	clitest.Succeed(t, "check", old.Config.DataDir)
-	clitest.Succeed(t, "backup", "journal", "verify", backup, "--strict")
+	clitest.Succeed(t, "backup", "journal", "verify", backup)
 
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "a")
 	if now := run("restore", "--from", backup, "--timeline", "1", "--allow", "mismatch").Index; late < 1<<40 || now <= late+1 {

@@ -29,7 +29,7 @@ func NewCommand(promoteSite *cobra.Command) *cobra.Command {
 promote a site after a disaster.`,
 	}
 	return cliutil.Group(cmd, newTransferLeader(), promoteSite, newAdvanceRevision(), newLockPause(), newLostSecurity(), newRemovePeer(),
-		newLockout(), newReadmit(), newListPeers(), newAutopilot(), newSafeguards(), newTLS(), newTLSSecret(), newJoinToken(), newCA())
+		newLockout(), newReadmit(), newListPeers(), newAutopilot(), newTLS(), newTLSSecret(), newJoinToken(), newCA())
 }
 
 func newTransferLeader() *cobra.Command {

@@ -1,15 +1,11 @@
 package operatorcmd
 
 import (
-	"bytes"
-	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -21,7 +17,6 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 	"github.com/holdfast-db/holdfast/internal/recovery/lossreport"
-	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/node"
@@ -47,7 +42,6 @@ type rejoinReport struct {
 	File string
 
 	unreported error // why the leader has not heard of the lost locks
-	byItself   bool  // the learner had already rejoined, so its data directory is kept
 }
 
 // NewRejoinCommand returns the command "holdfast rejoin".
@@ -135,10 +129,6 @@ func (r *rejoinReport) text(dir, join string) string {
 		fmt.Fprintf(&b, "history before revision %d was compacted: for earlier revisions, the file has only the last change to each key, and no deletions\n",
 			r.Compacted)
 	}
-	if r.byItself {
-		fmt.Fprintf(&b, "%s has already rejoined by itself, so %s was not emptied; start the node again\n", r.Node, dir)
-		return b.String()
-	}
 	fmt.Fprintf(&b, "%s is now empty; start the node with --role learner --join %s, and without --home and --bootstrap-expect\n", dir, join)
 	return b.String()
 }
@@ -187,11 +177,8 @@ func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r re
 			if id.Epoch != epoch {
 				return never()
 			}
-			if r, err = findOwnRejoin(path, out, theirs); err == nil && !r.byItself {
-				return never()
-			}
-			r.Node = id.Name
-			return err
+			return problem.New("start the node again; a learner that has rejoined by itself keeps its lost changes in a set-aside file in its data directory",
+				"nothing was changed: %s is already in epoch %d", path, epoch)
 		}
 
 		if out, err = unreplicatedFile(path, out, fork); err != nil {
@@ -221,7 +208,7 @@ func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r re
 		}
 		return err
 	})
-	if err != nil || r.byItself {
+	if err != nil {
 		return r, err
 	}
 
@@ -261,54 +248,4 @@ func unreplicatedFile(dir, out string, fork epochs.Fork) (string, error) {
 		return "", problem.New("use another path for --out", "%s already exists", out)
 	}
 	return out, nil
-}
-
-// findOwnRejoin returns the report for a learner that has already set aside the changes that the last of the
-// promotions lost, and copies its file to out if that is set. Scripts for earlier releases run rejoin on such a
-// learner. The report is empty if dir has no such file.
-func findOwnRejoin(dir, out string, forks []epochs.Fork) (rejoinReport, error) {
-	fork := slices.MaxFunc(forks, func(a, b epochs.Fork) int { return cmp.Compare(a.Epoch, b.Epoch) })
-	for _, name := range slices.Backward(agent.LostChangeFiles(dir)) {
-		r := rejoinReport{Home: fork.Site, Epoch: fork.Epoch, File: filepath.Join(dir, name), byItself: true}
-		data, err := os.ReadFile(r.File)
-		if err != nil {
-			return r, err
-		}
-
-		keys := map[string]bool{}
-		for line := range bytes.Lines(data) {
-			var c setaside.Change
-			if err := json.Unmarshal(line, &c); err != nil {
-				return r, fmt.Errorf("read %s: %w", r.File, err)
-			}
-			if c.Incomplete && c.Compacted == 0 {
-				return r, fmt.Errorf("only the intact changes could be saved in %s: %w", r.File, command.ErrCorrupt)
-			}
-			r.Common, r.Compacted = c.After, c.Compacted
-			if c.Op == setaside.NoChange {
-				continue
-			}
-			keys[c.Key] = true
-			r.Changes++
-			r.First, r.Last = cmp.Or(min(r.First, c.Revision), c.Revision), max(r.Last, c.Revision)
-		}
-
-		r.Revision = max(r.Last, r.Compacted)
-		if r.Revision <= fork.Committed || r.Common > fork.Revision {
-			continue // the file is from another recovery
-		}
-		r.Keys = uint64(len(keys))
-
-		if out == "" {
-			return r, nil
-		}
-		if r.File, err = unreplicatedFile(dir, out, fork); err != nil {
-			return r, err
-		}
-		if _, err := os.Lstat(r.File); err == nil {
-			return r, fmt.Errorf("%s already exists", r.File)
-		}
-		return r, atomicfile.Write(r.File, r.File+".part", data, datadir.FileMode)
-	}
-	return rejoinReport{}, nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/agent"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
@@ -65,6 +66,7 @@ func TestRejoin_ChangesNothingWithoutPromotion(t *testing.T) {
 // Two sites were promoted independently of each other. The changes that only one of them has can be
 // saved, although both are in the same epoch.
 func TestRejoin_HandlesTwoHomesInSameEpoch(t *testing.T) {
+	long.Skip(t)
 	l := clitest.NewNode(t)
 	l.Start()
 	l.Request("PUT", "/v1/kv/a", "1")
@@ -129,7 +131,7 @@ func TestRejoin_HandlesTwoHomesInSameEpoch(t *testing.T) {
 	}
 }
 
-func TestRejoin_SucceedsForALearnerThatHasRejoinedByItself(t *testing.T) {
+func TestRejoin_LeavesALearnerThatHasRejoinedByItself(t *testing.T) {
 	must := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -150,23 +152,13 @@ func TestRejoin_SucceedsForALearnerThatHasRejoinedByItself(t *testing.T) {
 	l.Start()
 	l.Request("PUT", "/v1/kv/a", "2")
 	must(l.Stop())
-	dir, out := filepath.Join(t.TempDir(), "learner"), filepath.Join(t.TempDir(), "aside.jsonl")
+	dir := filepath.Join(t.TempDir(), "learner")
 	must(os.CopyFS(dir, os.DirFS(l.Config.DataDir)))
 	l.Start()
 	defer func() { _ = l.Stop() }()
 	l.Request("PUT", "/v1/kv/a", "3")
 
-	rejoinWith := func(line string) clitest.Result {
-		must(os.WriteFile(filepath.Join(dir, "set-aside-of-another-past-20260101T000000Z.jsonl"), []byte(line), 0o600))
-		return clitest.Run(t, "", "rejoin", "--data-dir", dir, "--join", l.Config.AdvertiseRaft, "--out", out)
-	}
-	rejoinWith(`{"revision":9000000001,"op":"put","key":"a","after":9000000000}`).WantError(t, "no other site has been promoted")
-	const lost = `{"revision":90,"op":"put","key":"a","after":1}`
-	ran := rejoinWith(lost)
-	if saved, _ := os.ReadFile(out); string(saved) != lost || !strings.Contains(ran.Out, "already rejoined") {
-		t.Errorf("saved %q: %+v", saved, ran)
-	}
-	rejoinWith(lost).WantError(t, "already exists")
+	clitest.Run(t, "", "rejoin", "--data-dir", dir, "--join", l.Config.AdvertiseRaft).WantError(t, "is already in epoch 2")
 	if _, ok, err := datadir.Inspect(dir); !ok {
 		t.Errorf("the directory was emptied: %v", err)
 	}

@@ -94,7 +94,6 @@ func statusOf(members []command.Standing, name string) command.Standing {
 
 // carryOut starts the promotion with the given confirmation text, and waits for it unless wait is 0.
 func carryOut(cmd *cobra.Command, c *client.Client, site, confirm string, force bool, wait time.Duration) (command.PromotionPlan, error) {
-	confirm = strings.TrimSuffix(confirm, command.ConfirmPauseLocks) + command.ConfirmPauseLocks
 	plan, _, err := c.PromoteSite(cmd.Context(), site, confirm, force)
 	if err != nil {
 		return plan, err

@@ -150,7 +150,7 @@ func askConfirmation(cmd *cobra.Command, p *command.PromotionPlan) (string, erro
 		return "", err
 	}
 	line, err := cliutil.ReadAnswer(cmd)
-	if line = strings.TrimSpace(line); err == nil && strings.TrimSuffix(line, command.ConfirmPauseLocks) != p.Confirm {
+	if line = strings.TrimSpace(line); err == nil && line != p.Confirm {
 		return "", problem.New("enter the confirmation text shown in the plan", "not confirmed; nothing was changed")
 	}
 	return line, err

@@ -33,18 +33,17 @@ func TestPrintPlan_WarnsThatRestrictionsMayBeLost(t *testing.T) {
 	}
 }
 
-func TestPromoteSite_AsksAnOlderNodeToKeepLocksPaused(t *testing.T) {
+func TestPromoteSite_SaysThatLocksStayPaused(t *testing.T) {
 	for _, c := range []struct {
 		given, want string
 		status      int
 	}{
 		{"plan", command.LocksStayPaused, 0},
-		{"plan-pause-locks", command.LocksStayPaused, 0},
 		{"outdated", "another plan", 1},
 	} {
 		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Content-Type", "application/json")
-			if text := r.URL.Query().Get("confirm"); text == "" || text == "plan-pause-locks" {
+			if text := r.URL.Query().Get("confirm"); text == "" || text == "plan" {
 				fmt.Fprint(w, `{"Site":"east","Confirm":"plan"}`)
 				return
 			}

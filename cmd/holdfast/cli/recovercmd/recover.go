@@ -207,7 +207,7 @@ func errQuorum() error {
 // confirm asks the one question of a promotion or a rebuild.
 func (r *run) confirm(c recovery.Choice, effects command.Plan, action string) error {
 	if len(c.LaterVoters) > 0 {
-		effects.Add(command.Effect{Kind: command.EffectOverwrite, Required: true, Summary: fmt.Sprintf(
+		effects.Add(command.Effect{Kind: command.EffectOverwrite, Summary: fmt.Sprintf(
 			"surviving voters (%s) have later data than %s, and will be fenced; holdfast rejoin then saves their writes to a file for holdfast recover --from",
 			strings.Join(c.LaterVoters, ", "), c.Source)})
 	}

@@ -178,16 +178,14 @@ func protocolOf(sites []command.Site) (lowest uint32, by []string) {
 	highest := uint32(0)
 	for _, site := range sites {
 		for _, s := range site.Servers {
-			if s.Level < command.MinProtocol { // It is refused, and holds nobody back.
-				continue
+			protocol := max(s.Level, command.MinProtocol) // as the leader counts a member that it refuses
+			if len(by) == 0 || protocol < lowest {
+				lowest, by = protocol, nil
 			}
-			if len(by) == 0 || s.Level < lowest {
-				lowest, by = s.Level, nil
-			}
-			if s.Level == lowest {
+			if protocol == lowest {
 				by = append(by, s.Name)
 			}
-			highest = max(highest, s.Level)
+			highest = max(highest, protocol)
 		}
 	}
 	if lowest == highest {

@@ -27,9 +27,10 @@ func TestProtocolOf_NamesNodesAtLowestProtocol(t *testing.T) {
 		protocol  uint32
 		by        []string
 	}{
-		{map[string]uint32{"n1": 10, "n2": 10, "n3": 10, "e1": 10}, 10, nil},
-		{map[string]uint32{"n1": 11, "n2": 10, "n3": 11, "e1": 10}, 10, []string{"n2", "e1"}},
-		{map[string]uint32{"n1": 10, "n2": 10, "n3": 10, "e1": 7}, 10, nil},
+		{map[string]uint32{"n1": 11, "n2": 11, "n3": 11, "e1": 11}, 11, nil},
+		{map[string]uint32{"n1": 12, "n2": 11, "n3": 12, "e1": 11}, 11, []string{"n2", "e1"}},
+		{map[string]uint32{"n1": 11, "n2": 11, "n3": 11, "e1": 7}, 11, nil},
+		{map[string]uint32{"n1": 12, "n2": 12, "n3": 12, "e1": 7}, 11, []string{"e1"}},
 	} {
 		if protocol, by := protocolOf(sites(c.protocols)); protocol != c.protocol || !slices.Equal(by, c.by) {
 			t.Errorf("%v: protocol version %d, held back by %v", c.protocols, protocol, by)

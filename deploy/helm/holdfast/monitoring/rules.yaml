@@ -109,16 +109,6 @@ groups:
           severity: warning
       - alert: HoldfastWarning
         annotations:
-          description: upgrade them, or create a token for each of their sites
-          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#placeholder_unsupported
-          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}some edges or relays reject the tokens and logins with {site} in their root prefix'
-        expr: max without (edge) (job_subject:holdfast_condition:max{code="placeholder_unsupported"})
-        for: 5m
-        labels:
-          code: placeholder_unsupported
-          severity: warning
-      - alert: HoldfastWarning
-        annotations:
           description: let them expire, or run holdfast acl token delete
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#token_unscoped
           summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}tokens are older than the scope of their auth method, and are still valid at every site'
@@ -1050,16 +1040,6 @@ groups:
         for: 5m
         labels:
           code: binding_missing
-          severity: warning
-      - alert: HoldfastEdgeProblem
-        annotations:
-          description: upgrade the edge, or restart it with --acl
-          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#edge_ignores_acls
-          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}anyone can read the keys on this edge, because it runs without --acl'
-        expr: max without (edge) (job_subject:holdfast_condition:max{code="edge_ignores_acls"})
-        for: 10m
-        labels:
-          code: edge_ignores_acls
           severity: warning
       - alert: HoldfastWarning
         annotations:

@@ -27,12 +27,12 @@ type record struct {
 	// Mirror is the ID under which the target stores the mirror.
 	Mirror         string `json:",omitempty"`
 	Paused, Switch bool
-	// StrictSwitch is set unless the switchover's losses are accepted.
-	StrictSwitch bool `json:",omitempty"`
+	// The losses of a switchover are accepted if StatesLosses is set and RefusesLosses is not. Records from before
+	// protocol version 11 lack StatesLosses.
+	StatesLosses  bool `json:"PauseLocks,omitempty"`
+	RefusesLosses bool `json:"StrictSwitch,omitempty"`
 	// KeepLocks is set unless the accepted losses include locks.
 	KeepLocks bool `json:",omitempty"`
-	// PauseLocks is set with Switch. Without it, an earlier release has stored the request, and no losses were accepted.
-	PauseLocks bool `json:",omitempty"`
 	// Replaced is set once a mirror with Spec.Replace has completed its first copy to Consul or etcd.
 	Replaced bool `json:",omitempty"`
 	// Order is a random ID that changes with each operator request, such as a pause or resume. The

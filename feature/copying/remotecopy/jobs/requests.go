@@ -275,8 +275,8 @@ func (m *Manager) Resume(ctx context.Context, by command.Author, id string, rene
 // mirror makes its target writable for other clients and finishes. The flags accept the effects of the same names.
 func (m *Manager) Switch(ctx context.Context, id string, lifetime, breakLock bool) (command.Job, error) {
 	return m.update(ctx, id, func(r *record) (p command.JobProgress, err error) {
-		r.Paused, r.Switch, r.PauseLocks = false, true, true
-		r.StrictSwitch, r.KeepLocks = !lifetime && !breakLock, !breakLock
+		r.Paused, r.Switch, r.StatesLosses = false, true, true
+		r.RefusesLosses, r.KeepLocks = !lifetime && !breakLock, !breakLock
 		if r.Spec.Kind != command.JobMirror {
 			err = command.ErrInvalidJob.With("job %s is not a mirror", id)
 		}

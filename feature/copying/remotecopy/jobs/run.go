@@ -51,7 +51,7 @@ func (m *Manager) newRun(rec *record, lease *tasklease.Lease, last *command.Mirr
 		r.results.skipSuccesses = true
 		r.mirror = &remotecopy.Mirror{
 			ID: rec.Mirror, Retry: r.retry, Counter: &r.tally, Known: rec.Stores, Last: *cmp.Or(last, &command.MirrorLag{}),
-			Switch: rec.Switch, AcceptLosses: rec.PauseLocks && !rec.StrictSwitch, KeepLocks: rec.KeepLocks, AllowEmpty: rec.Spec.AllowEmpty,
+			Switch: rec.Switch, AcceptLosses: rec.StatesLosses && !rec.RefusesLosses, KeepLocks: rec.KeepLocks, AllowEmpty: rec.Spec.AllowEmpty,
 		}
 	}
 	m.forgetRuns(keptRuns)
