@@ -26,17 +26,20 @@ import (
 
 // dropped lists the names that were removed or changed on purpose since the last release. Its manual must not show them.
 var dropped = []string{
-	"EndJobStrictly", "ReleaseMirrorStrictly", "SetBackupStrictly", "SwitchJobStrictly",
-	"(*LockPause).Forget", "(*LockPause).NeedsReview", "(*LockPause).Remember", "(*Witness).AddPause", "LockPauseRemedy",
-	"(*Client).Copies", "JobsWithEnded", "RememberSend", "CopyHistory", "Job.Ended", "Damage", "ErrArchive", "ErrDamaged", "ErrNoMoment",
-	"LacksRoomForPrefixes", "ReasonModeWithoutSend", "ReasonNoSelection", "ReasonTooManyTargets", "ReasonUnknownField",
-	"ReasonUnsupportedCAS", "ReasonUnsupportedDryRun", "ReasonNoEdges", "LevelTraces",
-	"(*Job).WasReleased", "(*Journal).IsMisplaced", "(*SitePolicy).Matches", "SitePolicies.For", "(*Witness).WrittenDuring", "EdgeReport.LacksRoom",
-	"Command.LockPauseReason", "Command.UnheardJournals", "Command.UnheardJournalsRemedy",
+	"(*Client).Safeguards", "SetSafeguards", "Command.Safeguards", "SettingSafeguards", "Effect.Required", "Plan.Enforced",
+	"ACLCheck", "ACLCheckNone", "ACLCheckStrict", "WithACLCheck",
+	"ErrEdgeTooOld", "Edge.MayRejectSiteRoot", "Edge.Older", "EdgeReport.Older", "IgnoresACLs", "SettingProofsRequired",
+	"BytesPerHour", "ReasonUnknownMethod", "RemainsInList", "TokenNotKnownHere", "UnsupportedMethod", "UsesKeysOfSite",
 }
 
 // droppedFacts matches the routes, fields and flags that were removed on purpose since the last release.
-var droppedFacts = regexp.MustCompile(`^(route (GET /v1/copies/\S*|POST /v1/ended-jobs|GET /v1/jobs query in|\S+ /v1/(plan/)?jobs.* Ended)|(flag|env) holdfast sites (--|HOLDFAST_)\S+)( |$)`)
+var droppedFacts = regexp.MustCompile(`^(` + strings.Join([]string{
+	`(command|flag|env) holdfast operator safeguards`, `route \S+ /v1/operator/safeguards`, `route .* (Effects \[\] Required|Enforced)`,
+	`route \S+ /v1/(plan/)?(acl/|undo/|restore/|jobs/|mirrors/|backup)\S* query strict`,
+	`flag holdfast (kv (load|sync) --atomic|backup journal verify --strict)`,
+	`(error|exit) edge_too_old`, `route \S+ /v1/edges/\S+ 409`, `route .* Older`,
+	`route \S+ /v1/jobs.* AllowTokenLoss`, // the reference showed it there by mistake
+}, "|") + `)( |$)`)
 
 var record = flag.Bool("record", false, "write the command tree of the last release to testdata")
 

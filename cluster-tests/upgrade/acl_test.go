@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
 // restartAll stops all members, and then starts them with a binary and without --acl.
@@ -26,6 +27,7 @@ func restartAll(c *harness.Cluster, program string) {
 }
 
 func TestUpgrade_KeepsACLsAsTheyWereAlthoughNoNodeGetsTheFlag(t *testing.T) {
+	long.SoakOnly(t)
 	t.Parallel()
 	old := harness.Release(t, protocol7)
 	for _, want := range []string{"deny", "off"} {
@@ -53,6 +55,7 @@ func TestUpgrade_KeepsACLsAsTheyWereAlthoughNoNodeGetsTheFlag(t *testing.T) {
 }
 
 func TestUpgrade_OnlyVoterKeepsACLsAsTheyWereAtItsLastWrite(t *testing.T) {
+	long.SoakOnly(t)
 	t.Parallel()
 	old := harness.Release(t, protocol7)
 	for _, want := range []string{"deny", "off"} {
@@ -85,6 +88,7 @@ func TestUpgrade_OnlyVoterKeepsACLsAsTheyWereAtItsLastWrite(t *testing.T) {
 }
 
 func TestUpgrade_CutOffLearnerRemembersThatACLsWereOff(t *testing.T) {
+	long.SoakOnly(t)
 	t.Parallel()
 	old := harness.Release(t, protocol7)
 	c, admin := startRelease(t, old, true)

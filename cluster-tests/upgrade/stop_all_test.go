@@ -10,14 +10,16 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
-// These releases are too old for an upgrade node by node. Version 2 has neither ACLs nor edges, and
+// These releases are too old for an upgrade node by node, and only the soak builds them. Version 2 has neither ACLs nor edges, and
 // version 7 is the last that stores no ACL mode, and whose edges can ignore ACLs.
 const (
-	protocol2 = "cfe687c"
-	protocol7 = "ed4796d"
-	protocol9 = "9e6862ff"
+	protocol2  = "cfe687c"
+	protocol7  = "ed4796d"
+	protocol9  = "9e6862ff"
+	protocol10 = "b5c46f9f"
 )
 
 // startRelease runs a binary as three voters and a learner. With ACLs, it returns the secret of the management token.
@@ -59,8 +61,9 @@ func holds(c *harness.Cluster, n *harness.Node, token, key string) bool {
 }
 
 func TestUpgrade_StopAllKeepsTheDataAndRefusesForgottenNodes(t *testing.T) {
+	long.SoakOnly(t)
 	t.Parallel()
-	for protocol, commit := range map[int]string{2: protocol2, 7: protocol7, 9: protocol9} {
+	for protocol, commit := range map[int]string{2: protocol2, 7: protocol7, 9: protocol9, 10: protocol10} {
 		t.Run(fmt.Sprint("protocol ", protocol), func(t *testing.T) { upgradeStopped(t, protocol, harness.Release(t, commit)) })
 	}
 }
@@ -113,7 +116,7 @@ func upgradeStopped(t *testing.T, protocol int, old string) {
 	}
 	c.Expect(voters[0], true, "", "kv", "put", "--ttl", "1h", "after", "value")
 	c.Expect(voters[0], true, "", "lock", "locks/a", "--", "true")
-	refusal := fmt.Sprintf("%s runs protocol version %d, but this release works only with 10 or later; upgrade it", learner.Name, protocol)
+	refusal := learner.Name + " runs a protocol version below 11; upgrade it"
 
 	t.Log("forgotten nodes are refused, and keep their data")
 	c.Start(learner)
@@ -127,14 +130,10 @@ func upgradeStopped(t *testing.T, protocol int, old string) {
 	}
 	if hasACLsAndEdges {
 		edge := startEdge(old) // without --acl, version 7 would serve every key to anyone
-		if protocol == 7 {
-			c.Wait(time.Minute, "the edge logs the refusal", func() bool { return strings.Contains(harness.LastLines(edge.Log, 1000), "its data is kept") })
-			awaitKey(edge.Node, "before")
-		} else {
-			awaitKey(edge.Node, "after")
-		}
-		if holds(c, edge.Node, "", "after") {
-			t.Error("the old edge serves a new key without a token")
+		c.Wait(time.Minute, "the edge logs the refusal", func() bool { return strings.Contains(harness.LastLines(edge.Log, 1000), "its data is kept") })
+		awaitKey(edge.Node, "before")
+		if holds(c, edge.Node, admin, "after") {
+			t.Error("the old edge has got a new key")
 		}
 		edge.Kill()
 		awaitKey(startEdge(now).Node, "after")

@@ -1,7 +1,6 @@
 package upgrade
 
 import (
-	"net/http"
 	"slices"
 	"testing"
 	"time"
@@ -12,20 +11,11 @@ import (
 	"github.com/holdfast-db/holdfast/internal/testutil/releases"
 )
 
-// oldestRolling is the first release from which a cluster upgrades node by node.
-const oldestRolling = "86617af0"
-
-// An upgrade may change nothing, so the ordinary checkers apply.
+// An upgrade may change nothing, so the ordinary checkers apply. Writes must succeed after each step, and under
+// a leader of each version while the voters are mixed.
 func TestUpgrade_WorkloadsKeepTheirGuarantees(t *testing.T) {
 	t.Parallel()
-	for _, commit := range []string{oldestRolling, releases.Last().Commit} {
-		t.Run(commit, func(t *testing.T) { upgradeUnderLoad(t, harness.Release(t, commit)) })
-	}
-}
-
-// upgradeUnderLoad upgrades a cluster node by node. Writes must succeed after each step, and under
-// a leader of each version while the voters are mixed.
-func upgradeUnderLoad(t *testing.T, old string) {
+	old := harness.Release(t, releases.Last().Commit)
 	c := harness.StartCluster(t, append(slices.Clone(harness.Voters), harness.ThreeSites[3]), harness.WithBinary(old), harness.WithFlags(harness.ShortSessions...))
 	now, err := harness.Binary()
 	c.Must(err)
@@ -48,10 +38,7 @@ func upgradeUnderLoad(t *testing.T, old string) {
 			continue
 		}
 		for _, next := range []*harness.Node{c.Nodes[0], c.Nodes[2]} {
-			c.Wait(time.Minute, next.Name+" leads", func() bool {
-				_, _, _, _ = harness.Call(t.Context(), next, http.MethodPost, "/v1/operator/raft/transfer-leader?id="+next.Name, nil)
-				return c.WaitLeader() == next
-			})
+			makeLeader(c, next)
 			await()
 		}
 	}
