@@ -23,8 +23,10 @@
 //
 //	compat      the public interfaces, compared with those of the releases
 //	core        the core without any feature, in one process
+//	goclient    the Go client against whole nodes, in virtual time
 //	imports     the rules for which package may import which
 //	models      Spin models of Holdfast's own protocols
+//	onebinary   the program with which make test runs the unit tests
 //	page        the web UI, in Chromium
 //	replay      the simulation, with a runtime in which a seed determines everything
 //	sim         whole clusters in virtual time

@@ -1,4 +1,4 @@
-package client_test
+package goclient
 
 import (
 	"context"
@@ -18,6 +18,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/testutil/agenttest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 	"github.com/holdfast-db/holdfast/internal/util/netdial"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
@@ -125,7 +126,7 @@ func (r *routes) connect(route string, onHealth func(client.FollowerHealth)) *cl
 	c, err := client.New(client.Config{Addresses: addresses, OnHealth: onHealth})
 	r.Must(err)
 	balance := r.balancer()
-	c.SetDial(func(ctx context.Context, address string, order netdial.Order) (net.Conn, error) {
+	setDial(c, func(ctx context.Context, address string, order netdial.Order) (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(ctx, client.DefaultDialTimeout)
 		defer cancel()
 		switch route {
@@ -173,6 +174,8 @@ func (r *routes) follow(route string, onHealth func(client.FollowerHealth)) (lac
 }
 
 func TestClient_ResumesByEveryRoute(t *testing.T) {
+	long.Skip(t)
+	long.LeaveToSoak(t)
 	for _, fault := range []string{"frozen", "off", "cut", "uplink"} {
 		for _, route := range []string{"list", "name", "balancer", "proxy"} {
 			t.Run(fault+"/"+route, func(t *testing.T) {
@@ -336,6 +339,7 @@ func TestRenewSession_UsesTheConnectionThatItsSearchHasFound(t *testing.T) {
 
 // Once the client's search has reached the working node, a round-robin proxy sends the next request to a stranded one.
 func TestClient_ResumesThroughARoundRobinProxy(t *testing.T) {
+	long.Skip(t)
 	const route = "nginx"
 	for _, sites := range [][]string{{"east", "west"}, {"east", "west", "north"}} {
 		t.Run(fmt.Sprint(len(sites), " nodes"), func(t *testing.T) {
@@ -400,7 +404,7 @@ func TestClient_StaysOnASlowLink(t *testing.T) {
 		home := w.StartHome(1)
 		withRoutes(w, "far", []*agenttest.Host{home, w.StartLearner("far")}, func(r *routes) {
 			c := r.connect("list", nil)
-			c.SetDial(func(ctx context.Context, address string, _ netdial.Order) (net.Conn, error) {
+			setDial(c, func(ctx context.Context, address string, _ netdial.Order) (net.Conn, error) {
 				conn, err := r.host.Dial(ctx, address)
 				if err == nil && address == home.Config.HTTP {
 					conn = slowConn{conn, r.ctx}
@@ -426,6 +430,7 @@ func TestClient_StaysOnASlowLink(t *testing.T) {
 }
 
 func TestWatch_KeepsItsStreamDuringASlowCallbackAndAnElection(t *testing.T) {
+	long.Skip(t)
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		w.StartHome(3).Put("k", "v")
 		voters := leaderFirst(w)
@@ -452,7 +457,7 @@ func TestWrite_ThatWasNeverSentFailsOverDespiteHealthChecks(t *testing.T) {
 			defer w.Voters[0].Process.Resume()
 			c, err := client.New(client.Config{Addresses: []string{"https://" + w.Voters[0].Config.HTTP, "http://" + w.Voters[1].Config.HTTP}})
 			w.Must(err)
-			c.SetDial(func(ctx context.Context, address string, _ netdial.Order) (net.Conn, error) {
+			setDial(c, func(ctx context.Context, address string, _ netdial.Order) (net.Conn, error) {
 				return r.host.Dial(ctx, address)
 			})
 			_, _, err = c.Put(r.ctx, "k", nil)

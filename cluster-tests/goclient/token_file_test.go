@@ -1,4 +1,4 @@
-package client_test
+package goclient
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/testutil/agenttest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
@@ -104,6 +105,7 @@ func TestTokenFile_RepeatsADeniedWriteOnce(t *testing.T) {
 }
 
 func TestTokenFile_SwitchesOnlyToAUsableToken(t *testing.T) {
+	long.Skip(t)
 	withTokenFile(t, func(s *tokenScene) {
 		next, moved := s.issue("a/"), s.issue("b/")
 		for _, text := range []string{"", next.SecretID[:20], unknownSecret, moved.SecretID} {

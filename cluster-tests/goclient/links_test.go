@@ -1,4 +1,4 @@
-package client_test
+package goclient
 
 import (
 	"context"
@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/testutil/agenttest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 	"github.com/holdfast-db/holdfast/internal/util/netdial"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
@@ -75,6 +76,8 @@ func (r *routes) expectWrite(c *client.Client, what string, opts ...client.Write
 }
 
 func TestWrite_OutlastsAShortOutage(t *testing.T) {
+	long.Skip(t)
+	long.LeaveToSoak(t)
 	for _, route := range []string{"list", "name", "balancer"} {
 		atVotersAndEdges(t, route, func(r *routes) {
 			r.StartLearner("east").PowerOff()
@@ -101,6 +104,7 @@ func TestWrite_OutlastsAShortOutage(t *testing.T) {
 }
 
 func TestClient_LeavesAStalledConnectionOnlyIfThatIsSafe(t *testing.T) {
+	long.Skip(t)
 	for _, route := range []string{"list", "balancer"} {
 		atVotersAndEdges(t, route, func(r *routes) {
 			lacking := r.follow(route, nil)
@@ -124,6 +128,8 @@ func TestClient_LeavesAStalledConnectionOnlyIfThatIsSafe(t *testing.T) {
 
 // On a link that an upload has filled, a handshake can take longer than the TTL.
 func TestLock_NeedsNoNewConnectionWhileTheApplicationUsesTheOthers(t *testing.T) {
+	long.Skip(t)
+	long.LeaveToSoak(t)
 	atVotersAndEdges(t, "balancer", func(r *routes) {
 		c := r.connect("balancer", nil)
 		lock, err := c.Lock(r.ctx, "app/lock", client.LockOptions{})
@@ -145,6 +151,8 @@ func TestLock_NeedsNoNewConnectionWhileTheApplicationUsesTheOthers(t *testing.T)
 }
 
 func TestLock_OutlastsALongQueueWithFewNewConnections(t *testing.T) {
+	long.Skip(t)
+	long.LeaveToSoak(t)
 	for _, route := range []string{"list", "balancer"} {
 		for _, requests := range []int{0, 50} {
 			atVotersAndEdges(t, fmt.Sprint(route, "/", requests), func(r *routes) {
@@ -165,6 +173,7 @@ func TestLock_OutlastsALongQueueWithFewNewConnections(t *testing.T) {
 }
 
 func TestClient_LeavesAFrozenNodeOverASlowLink(t *testing.T) {
+	long.Skip(t)
 	atVotersAndEdges(t, "list", func(r *routes) {
 		r.Net.SetLink(appSite, simnet.Link{Latency: 280 * time.Millisecond})
 		lacking := r.follow("list", nil)
@@ -186,7 +195,7 @@ func TestPut_UploadIsASignOfLife(t *testing.T) {
 		c, err := client.New(client.Config{Addresses: []string{"first:80", "second:80"}})
 		r.Must(err)
 		var congested atomic.Bool
-		c.SetDial(func(ctx context.Context, address string, _ netdial.Order) (net.Conn, error) {
+		setDial(c, func(ctx context.Context, address string, _ netdial.Order) (net.Conn, error) {
 			if address == "first:80" && congested.Swap(true) {
 				<-ctx.Done()
 				return nil, ctx.Err()
@@ -204,6 +213,7 @@ func TestPut_UploadIsASignOfLife(t *testing.T) {
 }
 
 func TestClient_TransfersALargeValueOnce(t *testing.T) {
+	long.Skip(t)
 	const size = 500_000
 	for _, route := range []string{"list", "balancer"} {
 		atVotersAndEdges(t, route, func(r *routes) {
@@ -221,6 +231,7 @@ func TestClient_TransfersALargeValueOnce(t *testing.T) {
 }
 
 func TestTrackers_HoldNoIdleConnectionsToOtherServers(t *testing.T) {
+	long.Skip(t)
 	for _, route := range []string{"list", "name"} {
 		atVotersAndEdges(t, route, func(r *routes) {
 			r.follow(route, nil)
@@ -237,6 +248,7 @@ func TestTrackers_HoldNoIdleConnectionsToOtherServers(t *testing.T) {
 }
 
 func TestFollow_IsQuietOnAnEmptyPrefixBehindAProxy(t *testing.T) {
+	long.Skip(t)
 	atVotersAndEdges(t, "proxy", func(r *routes) {
 		var mu sync.Mutex
 		var sizes []int

@@ -1,4 +1,4 @@
-package client_test
+package goclient
 
 import (
 	"fmt"
@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/testutil/agenttest"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
@@ -34,6 +35,7 @@ func followed(r *routes, c *client.Client, token string) (await func() *client.L
 }
 
 func TestFollow_TransfersOnlyTheChanges(t *testing.T) {
+	long.Skip(t)
 	atVotersAndEdges(t, "list", func(r *routes) {
 		const keys, size = 200, 1000
 		home := r.Voters[0]

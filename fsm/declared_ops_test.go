@@ -1,6 +1,10 @@
-package command_test
+package fsm
 
 import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -8,20 +12,18 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/fsm"
 	"github.com/holdfast-db/holdfast/internal/logentry"
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// changesOf applies c to a new store in which all of its keys exist, and returns the changes to
-// users' keys.
-func changesOf(t *testing.T, c command.Command) (changes []command.Change) {
+// changesOf applies c to a new store in which the given keys exist, and returns the changes to users' keys.
+func changesOf(t *testing.T, c command.Command, keys []string) (changes []command.Change) {
 	state, err := store.OpenState(store.StateConfig{Dir: t.TempDir(), MaxData: 1 << 28})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer state.Close()
-	machine := fsm.New(state, func(err error) { t.Errorf("%T: %v", c, err) })
+	machine := New(state, func(err error) { t.Errorf("%T: %v", c, err) })
 	var now command.Stamp
 	var index uint64
 	apply := func(c command.Command) {
@@ -31,7 +33,7 @@ func changesOf(t *testing.T, c command.Command) (changes []command.Change) {
 		machine.Apply(&raft.Log{Index: index, Term: 1, Data: entry})
 	}
 	seed := &command.PutMany{KVs: []command.KV{{Key: "bystander"}}}
-	for _, key := range command.KeyFields(c) {
+	for _, key := range keys {
 		seed.KVs = append(seed.KVs, command.KV{Key: key + "/child"})
 		if key != "" {
 			seed.KVs = append(seed.KVs, command.KV{Key: key, Value: []byte("old")})
@@ -76,11 +78,25 @@ func changesOf(t *testing.T, c command.Command) (changes []command.Change) {
 // declares. This test compares them with the changes that the state machine really makes.
 func TestOps_CoverEveryChangeThatACommandMakes(t *testing.T) {
 	writes, wrote := map[command.Kind]bool{}, map[command.Kind]bool{}
-	for _, c := range command.EveryCommand {
+	samples, err := os.ReadFile("../command/testdata/commands.ndjson")
+	if err != nil || len(samples) == 0 {
+		t.Fatalf("no samples: %v", err)
+	}
+	for line := range bytes.Lines(samples) {
+		var sample struct {
+			Encoded []byte
+			Keys    []string
+		}
+		jsonErr := json.Unmarshal(line, &sample)
+		p, _, err := command.DecodeProposal(sample.Encoded)
+		if err = cmp.Or(jsonErr, err); err != nil {
+			t.Fatal(err)
+		}
+		c := p.Command
 		for op := range command.Ops(c) {
 			writes[c.Kind()] = writes[c.Kind()] || op.Verb.Writes()
 		}
-		for _, change := range changesOf(t, c) {
+		for _, change := range changesOf(t, c, sample.Keys) {
 			key, declared := change.Record.Key, false
 			for op := range command.Ops(c) {
 				matches := op.Key == key || (op.Verb.IsTree() && strings.HasPrefix(key, op.Key))
