@@ -22,7 +22,7 @@ var exampleAddress string
 
 func TestMain(m *testing.M) {
 	flag.Parse()
-	if testing.Short() { // building the node takes longer than all other tests
+	if testing.Short() { // the examples need a node, which is slow to build, so only make test LONG=1 and CI run them
 		if err := flag.Set("test.skip", "^Example"); err != nil {
 			log.Fatal(err)
 		}

@@ -41,7 +41,7 @@ func (l *Lock) begin(ctx context.Context, f *tracker, o LockOptions) (renewed ti
 			l.abandonWithinGrace()
 		}
 	case unreachable, errors.Is(err, command.ErrNoLeader): // A second request would only double the wait.
-	case refused && refusal.lacksRoute():
+	case refused && refusal.lacksRoute(): // The node is too old, and err has the remedy.
 	default:
 		err = nil
 	}

@@ -13,8 +13,8 @@ const Protocol = 12
 // data of earlier versions still opens, so such a cluster upgrades by stopping all of its members first.
 const MinProtocol = 11
 
-// The protocol versions that have changed the rules of the state machine. Up to ProtocolDeploys, the
-// first command that needed a version began its rules, so old entries replay only with these.
+// These protocol versions changed the rules of the state machine. Up to ProtocolDeploys, a cluster switched to a
+// version's rules at the first command that needed them. Replaying old entries therefore depends on these numbers.
 const (
 	// ProtocolExpiry added keys with a TTL, counters and quotas.
 	ProtocolExpiry = 7
@@ -50,7 +50,7 @@ type RaiseProtocol struct{ To uint32 }
 
 // RaiseTo returns the command that begins the rules of a protocol version, which is at least MinProtocol.
 func RaiseTo(protocol uint32) Command {
-	if protocol == ProtocolDeploys { // a member of that version cannot decode RaiseProtocol
+	if protocol == ProtocolDeploys { // its members cannot decode RaiseProtocol, and an empty deploy has the same effect
 		return &Deploy{}
 	}
 	return &RaiseProtocol{To: protocol}

@@ -167,7 +167,7 @@ func build(ctx context.Context, packages []testedPackage, dir string) error {
 	return nil
 }
 
-// test runs the tests of one package, and returns what go test would print.
+// test runs the tests of one package, and returns their output in the format of go test.
 func test(ctx context.Context, p testedPackage, binary string, flags []string) (report []byte, err error) {
 	args := append([]string{binary, "-test.paniconexit0"}, flags...)
 	if p.only != "" {

@@ -58,7 +58,7 @@ func TestUpgrade_RollingUpgradeFailsNoRequest(t *testing.T) {
 		upgrade(c, n, program)
 		p.ComeBack(n)
 	}
-	// What a delete stores depends on the rules, so a member that followed others would diverge.
+	// A delete stores different records under different protocol versions, so it reveals members that disagree on the version.
 	deleteKey := func(n *harness.Node) {
 		c.Expect(n, true, "", "kv", "put", "gone/a", "1")
 		c.Expect(n, true, "", "kv", "delete", "gone/a")

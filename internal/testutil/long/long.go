@@ -22,7 +22,7 @@ func Skip(t testing.TB) {
 }
 
 // LeaveToSoak skips the test in CI. Unlike with SoakOnly, every other command runs it. Use it for a test that takes
-// more than three seconds of CPU time, unless it is the only one of its subject.
+// more than about three seconds of CPU time.
 func LeaveToSoak(t testing.TB) {
 	t.Helper()
 	if os.Getenv("HOLDFAST_CI") != "" {
