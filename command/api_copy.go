@@ -1,10 +1,10 @@
 package command
 
-// One step of a copy or a move is atomic. It handles at most CopyStepKeys keys, and ends before the
+// One step of a copy or a move is atomic, and has room for a deploy. It handles at most CopyStepKeys keys, and ends before the
 // key that would take its keys and values beyond CopyStepBytes, unless that key is its first.
 const (
-	CopyStepKeys  = 10_000
-	CopyStepBytes = 4 << 20
+	CopyStepKeys  = MaxDeployKeys
+	CopyStepBytes = MaxDeployBytes
 )
 
 // CopyRequest asks a node for one step of a copy or a move of keys within the cluster.

@@ -35,7 +35,10 @@ func ParseJournaled(text string) (names []string, need int) {
 	if !some {
 		list = count
 	}
-	names = slices.Compact(slices.Sorted(strings.FieldsSeq(strings.ReplaceAll(list, ",", " "))))
+	// The state machine parses the list too, so the spaces must not depend on Go's Unicode tables.
+	const separators = ", \t\n\v\f\r\u0085\u00a0\u1680\u2028\u2029\u202f\u205f\u3000"
+	isSeparator := func(r rune) bool { return strings.ContainsRune(separators, r) || ('\u2000' <= r && r <= '\u200a') }
+	names = slices.Compact(slices.Sorted(strings.FieldsFuncSeq(list, isSeparator)))
 	need = len(names)
 	if some {
 		need, _ = strconv.Atoi(count)

@@ -34,7 +34,7 @@ func (inc *Increment) Add(key string, rec *Record, exists bool) (value []byte, w
 	if exists {
 		var err error
 		if n, err = strconv.ParseInt(string(bytes.Trim(rec.Value, " \t\r\n")), 10, 64); err != nil {
-			return nil, failedIncr + strconv.Quote(key) + notANumber
+			return nil, failedIncr + Quote(key) + notANumber
 		}
 	}
 	var problem string
@@ -48,5 +48,5 @@ func (inc *Increment) Add(key string, rec *Record, exists bool) (value []byte, w
 	default:
 		return strconv.AppendInt(nil, sum, 10), ""
 	}
-	return nil, fmt.Sprintf("%s%q, %d%+d %s", failedIncr, key, n, inc.Delta, problem)
+	return nil, fmt.Sprintf("%s%s, %d%+d %s", failedIncr, Quote(key), n, inc.Delta, problem)
 }

@@ -35,7 +35,7 @@ type MirrorCopy struct {
 
 // Refusal returns the error for a write to the mirror's keys.
 func (m *Mirror) Refusal() *Error {
-	return ErrMirrored.With("%q belongs to %s (mirror %s)", m.Prefix, m.Owner, m.ID)
+	return ErrMirrored.With("%s belongs to %s (mirror %s)", Quote(m.Prefix), m.Owner, m.ID)
 }
 
 // MirrorStatus is the status of a mirror in its target cluster.

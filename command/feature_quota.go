@@ -81,7 +81,7 @@ func (q *Quota) Used() (fraction float64) {
 // allows that. A write that adds nothing is allowed even above the limit.
 func (q *Quota) Refusal(after QuotaUsage) *Error {
 	refuse := func(limit, used, wanted uint64, unit string) *Error {
-		return ErrQuotaExceeded.With("%q is limited to %d %s; it has %d, and the write would add %d", q.Prefix, limit, unit, used, wanted-used)
+		return ErrQuotaExceeded.With("%s is limited to %d %s; it has %d, and the write would add %d", Quote(q.Prefix), limit, unit, used, wanted-used)
 	}
 	switch {
 	case q.MaxKeys > 0 && after.Keys > max(q.MaxKeys, q.Keys):

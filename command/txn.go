@@ -63,19 +63,19 @@ func Unchanged(index, modified uint64, exists bool) bool {
 // empty string if it does not fail. exists is false if the key has no record. Check does not cover
 // conditions that depend on other state, namely the existence of a session and the lock-delay.
 func (op *TxnOp) Check(rec *Record, exists bool) string {
-	missing := func() string { return fmt.Sprintf("key %q%s", op.Key, keyMissing) }
+	missing := func() string { return fmt.Sprintf("key %s%s", Quote(op.Key), keyMissing) }
 	switch op.Verb {
 	case VerbCAS:
 		if !Unchanged(op.Index, rec.ModifyRevision, exists) {
-			return fmt.Sprintf("failed to set key %q, index is stale", op.Key)
+			return fmt.Sprintf("failed to set key %s, index is stale", Quote(op.Key))
 		}
 	case VerbLock:
 		if exists && rec.Session != "" && rec.Session != op.Session {
-			return fmt.Sprintf("failed to lock key %q, lock is already held", op.Key)
+			return fmt.Sprintf("failed to lock key %s, lock is already held", Quote(op.Key))
 		}
 	case VerbUnlock:
 		if !exists || rec.Session == "" || rec.Session != op.Session {
-			return fmt.Sprintf("failed to unlock key %q, lock isn't held, or is held by another session", op.Key)
+			return fmt.Sprintf("failed to unlock key %s, lock isn't held, or is held by another session", Quote(op.Key))
 		}
 	case VerbGet:
 		if !exists {
@@ -86,29 +86,29 @@ func (op *TxnOp) Check(rec *Record, exists bool) string {
 			return missing()
 		}
 		if rec.TTL == 0 && op.TTL == 0 {
-			return fmt.Sprintf("%s%q, it has no TTL", failedRenew, op.Key)
+			return fmt.Sprintf("%s%s, it has no TTL", failedRenew, Quote(op.Key))
 		}
 	case VerbCheckIndex:
 		if !exists {
 			return missing()
 		}
 		if rec.ModifyRevision != op.Index {
-			return fmt.Sprintf("failed index check for key %q, current modify index %d != %d", op.Key, rec.ModifyRevision, op.Index)
+			return fmt.Sprintf("failed index check for key %s, current modify index %d != %d", Quote(op.Key), rec.ModifyRevision, op.Index)
 		}
 	case VerbCheckSession:
 		if !exists {
 			return missing()
 		}
 		if rec.Session != op.Session {
-			return fmt.Sprintf("failed session check for key %q, current session %q != %q", op.Key, rec.Session, op.Session)
+			return fmt.Sprintf("failed session check for key %s, current session %s != %s", Quote(op.Key), Quote(rec.Session), Quote(op.Session))
 		}
 	case VerbCheckNotExists:
 		if exists {
-			return fmt.Sprintf("key %q exists", op.Key)
+			return fmt.Sprintf("key %s exists", Quote(op.Key))
 		}
 	case VerbDeleteCAS:
 		if exists && !Unchanged(op.Index, rec.ModifyRevision, exists) {
-			return fmt.Sprintf("failed to delete key %q, index is stale", op.Key)
+			return fmt.Sprintf("failed to delete key %s, index is stale", Quote(op.Key))
 		}
 	}
 	return ""
@@ -216,7 +216,7 @@ func (op *TxnOp) Read(from TxnReader) (recs []Record, what string, err error) {
 	if op.Verb == VerbCheckTree {
 		err = from.Scan(op.Key, func(rec Record) bool {
 			if rec.ModifyRevision > op.Index {
-				what = fmt.Sprintf("key %q was written after index %d", rec.Key, op.Index)
+				what = fmt.Sprintf("key %s was written after index %d", Quote(rec.Key), op.Index)
 			}
 			return what == ""
 		})
@@ -327,5 +327,5 @@ func (op *TxnOp) ChecksHolder() bool { return op.Verb == VerbCheckSession && op.
 
 // DescribeUnclaimed explains why op fails although its key names its session.
 func (op *TxnOp) DescribeUnclaimed() string {
-	return fmt.Sprintf("failed session check for key %q, session %q has not claimed the lock", op.Key, op.Session)
+	return fmt.Sprintf("failed session check for key %s, session %s has not claimed the lock", Quote(op.Key), Quote(op.Session))
 }

@@ -123,7 +123,7 @@ func revokeLock(b *store.Batch, key string, s *command.Session, awaited []byte) 
 
 func acquire(b *store.Batch, c *command.Put) (command.Result, error) {
 	if ok, err := hasSession(b, c.Session); err != nil || !ok {
-		return command.Result{Err: command.ErrInvalidSession.With("%q", c.Session)}, err
+		return command.Result{Err: command.ErrInvalidSession.With("%s", command.Quote(c.Session))}, err
 	}
 	res, err := applyAsTxn(b, command.VerbLock, c)
 	if err == nil && !res.OK {

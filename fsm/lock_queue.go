@@ -60,19 +60,19 @@ func lock(b *store.Batch, c *command.Lock) (command.Result, error) {
 }
 
 // sessionRefusal returns the reason why c can neither use nor create its session, or nil.
-func sessionRefusal(b *store.Batch, c *command.Lock) (refusal, err error) {
+func sessionRefusal(b *store.Batch, c *command.Lock) (refusal *command.Error, err error) {
 	switch exists, err := hasSession(b, c.Session); {
 	case err != nil, exists && c.Create == nil:
 		return nil, err
 	case c.Create == nil:
-		return command.ErrInvalidSession.With("%q", c.Session), nil
+		return command.ErrInvalidSession.With("%s", command.Quote(c.Session)), nil
 	case exists:
-		return command.ErrInvalidSession.With("%q already exists", c.Session), nil
+		return command.ErrInvalidSession.With("%s already exists", command.Quote(c.Session)), nil
 	}
 	if _, unlocked, err := getExpiring(b, store.SpaceOnce, command.EarlyUnlockKey(c.Key, c.Session)); err != nil || !unlocked {
 		return nil, err
 	}
-	return command.ErrInvalidSession.With("%q has already ended", c.Session), nil
+	return command.ErrInvalidSession.With("%s has already ended", command.Quote(c.Session)), nil
 }
 
 // lockOrWait claims or acquires the lock for the session of c, or puts it into the queue.

@@ -67,7 +67,7 @@ func setMirror(b *store.Batch, c *command.MirrorSet) (command.Result, error) {
 		// Reject a scope with locked keys, because destroying their session would change them
 		// behind the mirror's back.
 		if key, err := lockedKey(b, c.Mirror.Scope); err != nil || key != "" {
-			return command.Result{Err: command.ErrInvalidJob.With("a session at the target holds the lock of %q", key)}, err
+			return command.Result{Err: command.ErrInvalidJob.With("a session at the target holds the lock of %s", command.Quote(key))}, err
 		}
 		added.Copy.Unfinished = useMirrorCopy(b)
 		others = append(others, added)

@@ -157,7 +157,7 @@ func (d *draft) do(op *command.TxnOp, give func(command.Record) bool) (what stri
 		return "missing session", nil
 	case op.Verb == command.VerbLock:
 		if ok, err := hasSession(d.b, op.Session); err != nil || !ok {
-			return fmt.Sprintf("invalid session %q", op.Session), err
+			return fmt.Sprintf("invalid session %s", command.Quote(op.Session)), err
 		}
 	case op.Verb == command.VerbGetTree:
 		return "", d.Scan(op.Key, give)
@@ -207,7 +207,7 @@ func (d *draft) write(op *command.TxnOp) (_ *command.Record, what string, err er
 	}
 	if op.Verb == command.VerbCAS {
 		if no, err := d.displacesHolder(op.Key, op.Value); err != nil || no {
-			return nil, fmt.Sprintf("failed to set key %q %s", op.Key, command.DueToLockDelay), err
+			return nil, fmt.Sprintf("failed to set key %s %s", command.Quote(op.Key), command.DueToLockDelay), err
 		}
 	}
 
@@ -250,13 +250,13 @@ func (d *draft) write(op *command.TxnOp) (_ *command.Record, what string, err er
 
 	if op.Verb == command.VerbLock {
 		if no, err := reservedForQueue(d.b, &rec); err != nil || no {
-			return nil, fmt.Sprintf("failed to lock key %q, lock is already held", op.Key), err
+			return nil, fmt.Sprintf("failed to lock key %s, lock is already held", command.Quote(op.Key)), err
 		}
 	}
 	switch {
 	case op.Verb == command.VerbLock && rec.Session == "":
 		if no, err := d.mustWait(op); err != nil || no {
-			return nil, fmt.Sprintf("failed to lock key %q %s", op.Key, command.DueToLockDelay), err
+			return nil, fmt.Sprintf("failed to lock key %s %s", command.Quote(op.Key), command.DueToLockDelay), err
 		}
 		rec.Session, changed = op.Session, true
 		rec.LockIndex++
