@@ -19,8 +19,8 @@ func (c *Client) SitePolicies(ctx context.Context, opts ...ReadOption) (command.
 // SetSitePolicy creates or changes the policy of a site, or of all sites that match a pattern or have a label.
 // After it returns, the leader rejects writes that the policy forbids with [ErrForbidden].
 //
-// The fields that are zero in p keep the values that apply to the sites now. To clear one, or to make a change
-// that is rejected because it widens or empties a site, use [Client.ChangeSitePolicy].
+// The fields that are zero in p keep their values, or keep following a site's pattern or label. To clear one, or to make a
+// change that is rejected because it widens or empties a site, use [Client.ChangeSitePolicy].
 func (c *Client) SetSitePolicy(ctx context.Context, p command.SitePolicy) (Meta, error) {
 	return withoutValue(callJSON[bool](ctx, c, request{method: http.MethodPut, path: sitePoliciesPath + "/" + p.Site, write: true}, p))
 }

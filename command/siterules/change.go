@@ -23,6 +23,13 @@ type SitePolicyChange struct {
 	HistoryAge    *string   `json:",omitempty"`
 	// Replace clears the fields that are nil.
 	Replace bool `json:",omitempty"`
+	// Follows lets a client send back a policy that it has read. These fields keep following unless their values differ.
+	Follows *[]string `json:",omitempty"`
+}
+
+// IsEmpty reports whether the change names no field.
+func (c *SitePolicyChange) IsEmpty() bool {
+	return *c == SitePolicyChange{Site: c.Site}
 }
 
 // Apply returns the policy that results from changing base, which may be nil. A field that the
@@ -76,8 +83,8 @@ func (c *SitePolicyChange) Overridden(before SitePolicies, sites SiteLabels) map
 	case c.Site == "*" && valueOr(c.NoKeys, false), !changes(before.Named(c.Site)):
 		return nil // the first is meant only for the sites without a policy
 	}
-	overridden, after := map[string]string{}, before.With(c.Site, c.Apply(nil))
-	names := sites.Names()
+	after := before.With(c.Site, c.Apply(before.Bases(c.Site, sites)[0])).Followed(sites)
+	overridden, names := map[string]string{}, sites.Names()
 	for _, p := range before {
 		if IsSiteName(p.Site) { // its edges may not have joined yet
 			names = append(names, p.Site)
@@ -85,7 +92,7 @@ func (c *SitePolicyChange) Overridden(before SitePolicies, sites SiteLabels) map
 	}
 	for _, site := range names {
 		labels := sites[site]
-		if p := after.Select(site, labels); SelectsSite(c.Site, site, labels) && p.Site != c.Site && changes(p) {
+		if p := after.Select(site, labels); !IsSiteName(c.Site) && SelectsSite(c.Site, site, labels) && p.Site != c.Site && changes(p) {
 			overridden[site] = p.Site
 		}
 	}
@@ -94,9 +101,10 @@ func (c *SitePolicyChange) Overridden(before SitePolicies, sites SiteLabels) map
 
 // SitePolicyPlan is the preview of a change of a site policy.
 type SitePolicyPlan struct {
-	// Policy is the policy after the change, or nil if it is removed.
+	// Policy is the policy after the change, or nil if it is removed or the site no longer needs it.
 	Policy *SitePolicy `json:",omitempty"`
-	// CopiedFrom names the policy from which a new one takes the fields that the change does not name.
+	// CopiedFrom names the policy from which a new one takes the fields that the change does not name. The policy of one
+	// site keeps following it.
 	CopiedFrom string `json:",omitempty"`
 	// Wider lists the sites that would hold or could change more than before.
 	Wider []WiderSite `json:",omitempty"`

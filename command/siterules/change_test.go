@@ -31,3 +31,24 @@ func TestSitePolicyChange_IsOverriddenAtASiteThatHasNotJoined(t *testing.T) {
 		t.Errorf("got %v", got)
 	}
 }
+
+func TestSitePolicies_KeepTheMeaningOfAPolicyThatFollowsNothing(t *testing.T) {
+	stored := SitePolicy{Site: "shop-2", Prefixes: []string{"pay/"}, ReadOnly: true}
+	all := SitePolicies{{Site: "shop-*", Prefixes: []string{"config/"}, ReadOnly: true}, stored}
+	if got := all.Followed(nil)[1]; !reflect.DeepEqual(got, stored) {
+		t.Errorf("it has become %+v", got)
+	}
+	thawed := (&SitePolicyChange{Site: "shop-2", ReadOnly: new(false)}).ApplyToSite(all, nil)
+	if want := (&SitePolicy{Site: "shop-2", Prefixes: []string{"pay/"}}); !reflect.DeepEqual(thawed, want) {
+		t.Errorf("a thaw gives %+v", thawed)
+	}
+}
+
+func TestSitePolicyChange_LiftsTheLimitsOfAPolicyThatIsSentBack(t *testing.T) {
+	all := SitePolicies{{Site: "shop-*", Prefixes: []string{"config/"}}}
+	own := (&SitePolicyChange{Site: "shop-2", HistoryAge: new("1h")}).ApplyToSite(all, nil)
+	change := SitePolicyChange{Site: "shop-2", Unrestricted: new(true), Follows: &own.Follows}
+	if got := change.ApplyToSite(all.With("shop-2", own), nil); !got.Unrestricted || len(got.Follows) > 0 {
+		t.Errorf("got %+v", got)
+	}
+}

@@ -44,6 +44,9 @@ type SitePolicy struct {
 	// HistoryAge, if it is set, is a duration such as "10m". The site's edges then hold only the history of that
 	// time. It does not affect members.
 	HistoryAge string `json:",omitempty"`
+	// Follows names the fields that the policy of one site takes from the pattern or label that selects the site. They hold the
+	// current values, because each change of policies or labels rewrites them. See [SitePolicies.Followed].
+	Follows []string `json:",omitempty"`
 }
 
 // MinHistoryAge is the lowest SitePolicy.HistoryAge. With less history, an edge's change streams could
@@ -160,16 +163,11 @@ type SitePolicies []SitePolicy
 // with the site's exact name takes precedence. Otherwise Select chooses the matching selector with
 // the most labels, then the one whose pattern has the most characters other than *, and then the
 // first one.
-func (all SitePolicies) Select(site string, labels Labels) (best *SitePolicy) {
-	for i := range all {
-		switch p := &all[i]; {
-		case p.Site == site && IsSiteName(site): // a pattern may stand for a future site
-			return p
-		case SelectsSite(p.Site, site, labels) && (best == nil || p.CompareSpecificity(best) > 0):
-			best = p
-		}
+func (all SitePolicies) Select(site string, labels Labels) *SitePolicy {
+	if own := all.Named(site); own != nil && IsSiteName(site) { // a pattern may stand for a future site
+		return own
 	}
-	return best
+	return all.Inherited(site, labels)
 }
 
 // Overlooks reports whether a site would get all keys only because no policy is meant for it, although others limit the keys

@@ -51,7 +51,7 @@ func TestDiskRevert_KeepsWriteLimitsThatAChangeDoesNotName(t *testing.T) {
 				}
 				send(http.MethodPut, "labels/shop", `{"Set":{"tier":"b"}}`, true, false)
 				send(http.MethodPut, "labels/shop", `{"Set":{"tier":"a"}}`, false, false)
-				for part, lifts := range map[string]bool{`{"ReadOnly":false}`: lost.ReadOnly != nil, `{"WritePrefixes":[]}`: lost.ReadOnly == nil, `{"WritePrefixes":["key"]}`: true, `{"Unrestricted":true}`: true} {
+				for part, lifts := range map[string]bool{`{"ReadOnly":false,"Prefixes":["key","other"]}`: lost.ReadOnly != nil, `{"WritePrefixes":[]}`: lost.ReadOnly == nil, `{"WritePrefixes":["key"]}`: true, `{"Unrestricted":true}`: true} {
 					send(http.MethodPut, "policies/shop?allow=expose", part, true, lifts)
 					send(http.MethodDelete, "policies/shop", "", true, false)
 				}
@@ -82,12 +82,12 @@ func TestDiskRevert_KeepsWriteLimitsUnderAPolicyThatPrecedesTheReport(t *testing
 				n1.Limit("sh*", "key", "other")
 				shop := w.StartEdge("shop", n1)
 				revertDisks(w, n1, func() { changePolicy(n1, "sh*", c.lost) })
-				if c.early != (change{}) {
+				if !c.early.IsEmpty() {
 					changePolicy(n1, "shop", c.early)
 				}
 				w.Heal()
 				time.Sleep(2 * time.Minute)
-				if c.lift != (change{}) {
+				if !c.lift.IsEmpty() {
 					expectReadOnly(shop, true)
 					if _, list := n1.Request(http.MethodGet, "/v1/operator/lost-security", "", "", ""); strings.Contains(list, `"KeyLimited":["shop"]`) != (c.lost.Prefixes != nil) {
 						w.Errorf("got the list %s", list)

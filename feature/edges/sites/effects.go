@@ -71,7 +71,7 @@ func (m *gainMeter) find(p *command.Plan) error {
 }
 
 // reviewSitePolicy reviews a change of a policy. A released client gets the refusals that it knows.
-func reviewSitePolicy(x *http.Exchange, m *gainMeter, plan command.SitePolicyPlan, force bool) error {
+func reviewSitePolicy(x *http.Exchange, m *gainMeter, plan policyPlan, force bool) error {
 	emptied := plan.Emptied()
 	switch {
 	case force || x.AsksForEffects():
@@ -80,7 +80,7 @@ func reviewSitePolicy(x *http.Exchange, m *gainMeter, plan command.SitePolicyPla
 	case emptied != nil:
 		return errEmptied("Invalid site policy", "force", emptied)
 	}
-	return x.Review(m.find, http.KindsIf(force, command.EffectExpose, command.EffectWithdraw)...)
+	return x.Review(m.find, append(http.KindsIf(force && !m.missed, command.EffectExpose), http.KindsIf(force, command.EffectWithdraw)...)...)
 }
 
 // reviewLabels is like reviewSitePolicy for labels.

@@ -3,6 +3,7 @@ package sites
 import (
 	"cmp"
 	"fmt"
+	"reflect"
 	"slices"
 	"time"
 
@@ -53,7 +54,7 @@ func putSiteLabels(x *http.Exchange) error {
 		res, err := x.Propose(&command.SettingsChange{Changes: append([]command.SettingChange{
 			{Name: command.SettingsOfSiteLabels + site, Value: bytesutil.MustJSON(plan.Labels), CAS: true, Index: plan.revision},
 			plan.guard,
-		}, plan.choice...)})
+		}, plan.changes...)})
 		if err != nil {
 			return err
 		}
@@ -70,8 +71,8 @@ type labelPlan struct {
 	command.LabeledSite
 	revision uint64
 	guard    command.SettingChange
-	// choice holds a keptrules.KeyChoice if the site gets other keys.
-	choice []command.SettingChange
+	// changes holds the site's own policy if that follows the labels, and a keptrules.KeyChoice if the site gets other keys.
+	changes []command.SettingChange
 	// refusal is the released error for the first effect that the fields of the change do not accept.
 	refusal error
 }
@@ -108,19 +109,25 @@ func planLabels(meter *gainMeter, site string, change *command.LabelChange) (pla
 	if err != nil {
 		return plan, err
 	}
-	lifted := rules.liftedBy(writeRules{rules.policies, command.SiteLabels{site: plan.Labels}, rules.kept})
+	after := policies
+	if own := policies.Named(site); own != nil {
+		after = policies.With(site, policies.Followed(command.SiteLabels{site: plan.Labels}).Named(site))
+		meter.measureMiss(site, after.Named(site), policies.Inherited(site, old), policies.Inherited(site, plan.Labels))
+	}
+	plan.changes = followerChanges(policies, after)
+	lifted := rules.liftedBy(writeRules{after, command.SiteLabels{site: plan.Labels}, rules.kept})
 	meter.noteWider(lifted...)
 	if len(lifted) > 0 && !change.AllowWider {
 		plan.refusal = cmp.Or(plan.refusal, errWider("Invalid labels", "AllowWider", lifted...))
 	}
 
 	was := policies.Select(site, old)
-	plan.Policy = policies.Select(site, plan.Labels)
-	if plan.Policy == was {
+	plan.Policy = after.Select(site, plan.Labels)
+	if reflect.DeepEqual(plan.Policy, was) {
 		return plan, nil
 	}
 	if !slices.Equal(was.Subset(site), plan.Policy.Subset(site)) {
-		plan.choice = []command.SettingChange{keptrules.KeyChoice(v, site)}
+		plan.changes = append(plan.changes, keptrules.KeyChoice(v, site))
 	}
 
 	if err := meter.measureShutOut(func(awaited string) (_, _ *command.SitePolicy) {

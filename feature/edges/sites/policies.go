@@ -3,6 +3,7 @@ package sites
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	nethttp "net/http"
 	"slices"
 
@@ -56,7 +57,7 @@ func changeSitePolicy(x *http.Exchange, name string, change *command.SitePolicyC
 	dryRun = dryRun && !x.IsDryRun()
 
 	var (
-		plan      command.SitePolicyPlan
+		plan      policyPlan
 		described = "removed"
 	)
 	_, err = x.ChangeSettings(x.Store, MaxRulesAttempts, func(v command.View) (*command.SettingsChange, error) {
@@ -87,14 +88,15 @@ func changeSitePolicy(x *http.Exchange, name string, change *command.SitePolicyC
 		if change.ChoosesKeys() {
 			granted = append(granted, keptrules.KeyChoice(v, name))
 		}
-		return &command.SettingsChange{Changes: append(slices.Concat(released, ended, granted), put, guard)}, cmp.Or(err, endedErr, grantedErr)
+		changes := append(slices.Concat(released, ended, granted, plan.followers), put, guard)
+		return &command.SettingsChange{Changes: changes}, cmp.Or(err, endedErr, grantedErr)
 	})
 	if err != nil {
 		return err
 	}
 
 	if dryRun {
-		return x.ReplyValue(&plan)
+		return x.ReplyValue(&plan.SitePolicyPlan)
 	}
 	x.LogAction("changed a site policy", "policy", name, "now", described)
 	return x.ReplyValue(true)
@@ -110,8 +112,15 @@ func recordGrants(v command.View, name string, p *command.SitePolicy) ([]command
 	return keptrules.RecordGrants(v, p, before.Bases(name, sites))
 }
 
+// policyPlan is the outcome of a change of a policy.
+type policyPlan struct {
+	command.SitePolicyPlan
+	// followers holds the changes of the other policies, which follow the changed one.
+	followers []command.SettingChange
+}
+
 // planSitePolicy checks a change of the named policy, or its removal if change is nil, and returns its effect.
-func planSitePolicy(meter *gainMeter, name string, change *command.SitePolicyChange) (plan command.SitePolicyPlan, err error) {
+func planSitePolicy(meter *gainMeter, name string, change *command.SitePolicyChange) (plan policyPlan, err error) {
 	v := meter.view
 	before, err := command.ReadSitePolicies(v)
 	if err != nil {
@@ -124,18 +133,24 @@ func planSitePolicy(meter *gainMeter, name string, change *command.SitePolicyCha
 
 	var bases []*command.SitePolicy
 	switch {
-	case change != nil && *change == command.SitePolicyChange{Site: name}:
+	case change != nil && change.IsEmpty():
 		err = checkSitePolicy(v, change.Apply(nil)) // says what a policy needs
 	case change != nil:
 		bases = before.Bases(name, sites)
 		plan.Policy = change.Apply(bases[0])
-		err = cmp.Or(checkSitePolicy(v, plan.Policy), checkNewPlaceholders(plan.Policy, bases[0]))
+		if siterules.IsSiteName(name) {
+			plan.Policy = change.ApplyToSite(before, sites[name])
+		}
+		if plan.Policy != nil {
+			err = cmp.Or(checkSitePolicy(v, plan.Policy), checkNewPlaceholders(plan.Policy, bases[0]))
+		}
 	case before.Named(name) == nil && !siterules.IsSiteName(name):
 		err = errNoSuchPolicy(nil)
 	case before.Named(name) == nil:
 		err = errNoSuchPolicy(before.Select(name, sites[name]))
 	}
-	after := before.With(name, plan.Policy)
+	after := before.With(name, plan.Policy).Followed(sites)
+	plan.followers = followerChanges(before.With(name, plan.Policy), after)
 	if err == nil {
 		err = checkMembersKeepAllKeys(v, name, before, after, sites)
 	}
@@ -144,12 +159,12 @@ func planSitePolicy(meter *gainMeter, name string, change *command.SitePolicyCha
 	}
 
 	for _, base := range bases {
-		if change.Apply(base).Describe("") != plan.Policy.Describe("") {
+		if change.Apply(base).Describe("") != change.Apply(bases[0]).Describe("") {
 			return plan, http.BadRequest(fmt.Sprintf("Invalid site policy: %s would replace both %s and %s, so it is not clear what to keep",
 				name, describePolicy(bases[0], ""), describePolicy(base, ""))).
 				Advise("give the whole policy with --replace (Replace in the API)")
 		}
-		if base != nil && base.Site != name && change.Apply(nil).Describe("") != plan.Policy.Describe("") {
+		if plan.Policy != nil && base != nil && base.Site != name && change.Apply(nil).Describe("") != plan.Policy.Describe("") {
 			plan.CopiedFrom = base.Site
 		}
 	}
@@ -185,7 +200,8 @@ func planSitePolicy(meter *gainMeter, name string, change *command.SitePolicyCha
 		if wider != nil {
 			plan.Wider = append(plan.Wider, *wider)
 			gained.keys = gained.keys || !was.Subset(site).Includes(is.Subset(site))
-			gained.byLabel = gained.byLabel || byLabel(was) || byLabel(is)
+			isThawed := change != nil && site == name // and has only gone back to the policy that it followed
+			gained.byLabel = gained.byLabel || byLabel(was) || (byLabel(is) && !isThawed)
 		}
 	}
 
@@ -224,6 +240,9 @@ func planSitePolicy(meter *gainMeter, name string, change *command.SitePolicyCha
 		meter.effects.Effects = meter.effects.Effects[:beforeGains]
 	}
 	plan.Overridden = change.Overridden(before, sites)
+	for _, site := range slices.Sorted(maps.Keys(plan.Overridden)) {
+		meter.measureMiss(site, after.Select(site, sites[site]), bases[0], plan.Policy)
+	}
 	plan.Narrower, err = meter.planLosses(sites, before, after)
 	return plan, err
 }
@@ -265,7 +284,7 @@ func checkMembersKeepAllKeys(v command.View, name string, before, after command.
 		if !isLimited {
 			continue
 		}
-		if is.Site != name && was != nil && was.Site == is.Site {
+		if is.Site != name && was != nil && was.Site == is.Site && len(was.Prefixes) > 0 {
 			continue // the change does not concern this site
 		}
 		return errSubsetOfMember("Invalid site policy", is, &m)
@@ -276,7 +295,7 @@ func checkMembersKeepAllKeys(v command.View, name string, before, after command.
 // errSubsetOfMember returns the error for a change that would put the site of m under p, a policy with prefixes.
 func errSubsetOfMember(title string, p *command.SitePolicy, m *command.Member) error {
 	hint := "exempt the site with a policy of its own, such as holdfast sites set " + m.Site + " --unrestricted, or replace its members with edges"
-	if p.Site == m.Site {
+	if p.Site == m.Site && !p.FollowsPrefixes() {
 		hint = "replace the site's members with edges, or use --write-prefix, which limits only writes"
 	}
 	return http.BadRequest(fmt.Sprintf("%s: the prefixes of policy %s would apply to site %s, whose member %s holds all keys", title, p.Site, m.Site, m.Name)).

@@ -43,6 +43,8 @@ type gainMeter struct {
 	change *command.SitePolicyChange
 	// unstated is set once measure has found a gain that change does not name.
 	unstated bool
+	// missed is set once measureMiss has found a site. Only the request's allow parameter accepts that.
+	missed bool
 }
 
 type treeSize struct{ keys, bytes uint64 }

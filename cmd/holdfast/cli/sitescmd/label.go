@@ -155,6 +155,9 @@ func warnOfOutrankedPolicies(cmd *cobra.Command, policies command.SitePolicies, 
 				continue
 			}
 			winner := policies.Select(site, labels)
+			if len(winner.Follows) > 0 {
+				winner = policies.Inherited(site, labels)
+			}
 			_, used := siterules.SplitSiteSelector(winner.Site)
 			for key := range change.Set {
 				if required[key] != "" && used[key] == "" && winner.Describe(site) != p.Describe(site) {

@@ -12,18 +12,54 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-func TestSitesSet_NamesTheSitesThatAnotherPolicyKeepsFromTheChange(t *testing.T) {
+func TestSitesSet_RefusesAWithdrawalThatMissesASite(t *testing.T) {
 	clitest.StartBootstrapped(t)
-	run := func(args string) clitest.Result { return clitest.Run(t, "", strings.Fields(args)...) }
-	run("sites label shop-1 region=north")
-	run("sites label shop-2 region=south")
-	run("sites set shop-* --prefix config/")
-	run("sites set region=north --prefix config/ --prefix north/ --allow expose")
-	clitest.WantParts(t, run("sites set * --no-keys"), 0, "!warning")
-	clitest.WantParts(t, run("sites set shop-* --prefix config/"), 0, "!warning")
-	clitest.WantParts(t, run("sites set shop-* --read-only"), 0, "shop-1 (policy region=north)")
-	run("sites set region=north --read-only")
-	clitest.WantParts(t, run("sites set shop-* --read-only"), 0, "!warning")
+	clitest.SucceedLines(t, "sites label shop-1 region=north", "sites label shop-2 region=south", "sites set shop-* --prefix config/ --prefix pay/",
+		"sites set region=north --prefix config/ --prefix north/ --allow expose", "sites set * --no-keys",
+		"sites set shop-3 --replace --prefix pay/ --read-only --allow expose")
+	clitest.WantLine(t, "sites set shop-* --prefix config/ --allow withdraw", 1, "(shop-3)")
+	clitest.WantLine(t, "sites set shop-* --read-only", 1, "(shop-1)")
+	clitest.WantLine(t, "sites policies", 0, "config/, pay/")
+
+	clitest.WantLine(t, "sites set shop-* --prefix config/ --prefix pay/ --prefix new/ --allow expose", 0, "shop-1 (policy region=north)")
+	clitest.WantNoWarning(t, "sites set region=north --read-only", "sites set shop-* --read-only", "sites set shop-* --prefix config/ --allow expose")
+}
+
+func TestSitesSet_LeavesTheOtherSettingsOfASiteToItsPattern(t *testing.T) {
+	l, token := clitest.StartBootstrapped(t)
+	want := func(step, allows string) {
+		t.Helper()
+		clitest.WantNoWarning(t, step)
+		var all command.SitePolicies
+		if err := json.Unmarshal([]byte(clitest.SucceedLines(t, "sites policies --json")), &all); err != nil {
+			t.Fatal(err)
+		}
+		got := "no policy"
+		if p := all.Named("shop-2"); p != nil {
+			got = p.Describe("")
+		}
+		if got != allows {
+			t.Errorf("after %s: %s, want %s", step, got, allows)
+		}
+	}
+	clitest.SucceedLines(t, "sites set shop-* --prefix config/ --prefix pay/", "sites set kind=kiosk --replace --prefix kiosk/ --allow expose")
+	want("sites set shop-2 --read-only", "holds only config/, pay/; read-only")
+	want("sites set shop-* --prefix config/ --history-age 1h", "holds only config/; read-only; edges keep 1h of history")
+	want("sites label shop-2 kind=kiosk --allow expose", "holds only kiosk/; read-only")
+	want("sites set shop-2 --read-only=false", "no policy")
+	want("sites set shop-2 --read-only", "holds only kiosk/; read-only")
+	clitest.WantLine(t, "sites policies", 0, "shop-2 (in part)")
+	want("sites label shop-2 --remove kind --allow expose", "holds only config/; read-only; edges keep 1h of history")
+	want("sites set shop-2 --read-only=false", "no policy")
+
+	want("sites set shop-2 --write-prefix config/2/", "holds only config/; writes only under config/2/; edges keep 1h of history")
+	want("sites set shop-* --read-only", "holds only config/; read-only; edges keep 1h of history")
+	want("sites set shop-2 --read-only=false", "holds only config/; writes only under config/2/; edges keep 1h of history")
+	// The web UI sends back the whole policy that it has read.
+	l.Request("PUT", "/v1/site-policies/shop-2?token="+token, `{"Prefixes":["config/"],"HistoryAge":"5m","Follows":["Prefixes","NoKeys","HistoryAge"]}`)
+	want("sites set shop-* --prefix config/2/ --history-age 2m", "holds only config/2/; writes only under config/2/; edges keep 5m of history")
+	want("sites set * --no-keys", "holds only config/2/; writes only under config/2/; edges keep 5m of history")
+	want("sites unset shop-* --allow expose", "edges hold no keys; writes only under config/2/; edges keep 5m of history")
 }
 
 func TestSitesLabel_ChecksTokens(t *testing.T) {

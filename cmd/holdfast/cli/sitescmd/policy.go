@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -32,7 +33,8 @@ matches any text, or a label such as region=north. The leader enforces the polic
 with or without ACLs. The home site is never restricted.
 
 The command changes only the settings whose flags you give, unless you use
---replace. A new policy starts as a copy of the one that applied to its sites.
+--replace. The other settings of one site keep following its pattern or label.
+A new policy for a pattern or label starts as a copy of the one that applied.
 
 With --prefix, the site's edges hold only the keys under those prefixes. The site
 can then change only those keys, unless --read-only or --write-prefix says
@@ -46,7 +48,8 @@ most labels, then the longest pattern, then the first in alphabetical order.
 A restricted site cannot change settings, tokens, jobs or members.
 
 The command needs --allow expose if a site would hold or could change more than
-the flags name, and --allow withdraw if edges would lose one of their prefixes.`,
+the flags name, or would keep what the change withdraws from its pattern. It
+needs --allow withdraw if edges would lose one of their prefixes.`,
 		Example: `  holdfast sites set '*' --no-keys
   holdfast sites set east --read-only
   holdfast sites set 'shop-*' --write-prefix 'shops/{site}/'
@@ -77,7 +80,6 @@ the flags name, and --allow withdraw if edges would lose one of their prefixes.`
 			}
 
 			noteUnknownSite(cmd, c, policy.Site)
-			warnOfPrefixes(cmd, slices.Concat(policy.Prefixes, policy.WritePrefixes))
 			return printSitePolicies(cmd, &conn, c)
 		},
 	}
@@ -119,7 +121,8 @@ func checkNewPrefixes(cmd *cobra.Command, c *client.Client, p *command.SitePolic
 			return err
 		}
 		if siterules.MatchesLongerSites(prefix) && !allowWider {
-			return problem.New(fmt.Sprintf("write %q, or give --allow expose if that is intended", prefix+"/"), overlappingPrefix, prefix)
+			return problem.New(fmt.Sprintf("write %q, or give --allow expose if that is intended", prefix+"/"),
+				"the prefix %q also gives a site the keys of the sites whose names begin with its own", prefix)
 		}
 		if !allowWider {
 			if err := cliutil.CheckGrantedPrefix(cmd, c, prefix, "give --allow expose"); err != nil {
@@ -128,20 +131,6 @@ func checkNewPrefixes(cmd *cobra.Command, c *client.Client, p *command.SitePolic
 		}
 	}
 	return nil
-}
-
-// overlappingPrefix is the format of the message about a prefix for which siterules.MatchesLongerSites is true.
-const overlappingPrefix = "the prefix %q also gives a site the keys of the sites whose names begin with its own"
-
-// warnOfPrefixes warns of the prefixes that are valid but probably mistaken.
-func warnOfPrefixes(cmd *cobra.Command, prefixes []string) {
-	for _, prefix := range prefixes {
-		if _, err := siterules.CheckPlaceholders(prefix); err != nil {
-			cmd.PrintErrf("warning: %v\n", err)
-		} else if siterules.MatchesLongerSites(prefix) {
-			cmd.PrintErrf("warning: "+overlappingPrefix+"; end it with a slash\n", prefix)
-		}
-	}
 }
 
 // changeSitePolicy changes the named policy, or removes it if change is nil, and prints the revision
@@ -172,7 +161,11 @@ func trySitePolicyChange(cmd *cobra.Command, conn *cliutil.Conn, c *client.Clien
 	if err != nil {
 		return err
 	}
-	meta, err := applySitePolicy(cmd, c, name, change, plan)
+	var meta client.Meta
+	err = review.Run(cmd, "", func(ctx context.Context) (err error) {
+		meta, err = c.ChangeSitePolicy(ctx, name, change, plan)
+		return err
+	})
 	if err != nil {
 		return err
 	}
@@ -186,38 +179,22 @@ func trySitePolicyChange(cmd *cobra.Command, conn *cliutil.Conn, c *client.Clien
 	if conn.JSON {
 		w = cmd.ErrOrStderr() // the JSON output is the list of policies
 	}
-	if plan.CopiedFrom != "" {
+	switch {
+	case plan.CopiedFrom == "":
+	case len(plan.Policy.Follows) > 0:
+		report += fmt.Sprintf("\nthe other settings of %s keep following %s", name, plan.CopiedFrom)
+	default:
 		report += fmt.Sprintf("\nthe new policy %s has copied the rest from %s, and does not follow its later changes", name, plan.CopiedFrom)
+	}
+	var missed []string
+	for _, site := range slices.Sorted(maps.Keys(plan.Overridden)) {
+		missed = append(missed, fmt.Sprintf("%s (policy %s)", site, plan.Overridden[site]))
+	}
+	if len(missed) > 0 {
+		report += "\nother settings take precedence at " + cliutil.Some(missed, cliutil.SitesShown)
 	}
 	_, err = fmt.Fprintln(w, report)
 	return err
-}
-
-// applySitePolicy makes a previewed change once its effects are accepted.
-func applySitePolicy(
-	cmd *cobra.Command, c *client.Client, name string, change *command.SitePolicyChange, preview command.SitePolicyPlan,
-) (meta client.Meta, err error) {
-	apply := func(ctx context.Context) (err error) {
-		meta, err = c.ChangeSitePolicy(ctx, name, change, preview)
-		return err
-	}
-	plan, err := client.DryRun(cmd.Context(), apply)
-	if err != nil {
-		return meta, err
-	}
-	var missed []string
-	for site, policy := range preview.Overridden {
-		missed = append(missed, fmt.Sprintf("%s (policy %s)", site, policy))
-	}
-	slices.Sort(missed)
-	if len(missed) > 0 {
-		cliutil.Warner(cmd)("the change does not apply to " + cliutil.Some(missed, cliutil.SitesShown) + "; repeat it for each policy that takes precedence")
-	}
-	ctx, err := review.Confirm(cmd, plan, "")
-	if err == nil {
-		err = apply(ctx)
-	}
-	return meta, err
 }
 
 // noteUnknownSite says so if a policy names a site that has not joined.
@@ -325,8 +302,12 @@ func printSitePolicies(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client)
 		}
 		var names []string
 		for _, site := range sites {
-			if !site.Home && all.Select(site.Name, site.Labels) == &all[i] {
+			switch own := all.Select(site.Name, site.Labels); {
+			case site.Home || own == nil:
+			case own == &all[i]:
 				names = append(names, site.Name)
+			case len(own.Follows) > 0 && all.Inherited(site.Name, site.Labels) == &all[i]:
+				names = append(names, site.Name+" (in part)")
 			}
 		}
 		rows = append(rows, []string{all[i].Site, allows, cmp.Or(cliutil.Some(names, cliutil.SitesShown), "no current site")})

@@ -26,8 +26,8 @@ func TestSitesSet_RejectsNewPrefixesThatMisuseThePlaceholder(t *testing.T) {
 		}
 	}
 	clitest.StartBootstrapped(t)
-	clitest.WantParts(t, clitest.Run(t, "", "sites", "set", "old-*", "--prefix", "a/{site}", "--allow=expose"), 0, "warning:")
-	clitest.WantParts(t, clitest.Run(t, "", "sites", "set", "old-*", "--prefix", "a/{site}"), 0, "warning:", "changed the site policies")
+	clitest.WantParts(t, clitest.Run(t, "", "sites", "set", "old-*", "--prefix", "a/{site}", "--allow=expose"), 0, "!warning:")
+	clitest.WantParts(t, clitest.Run(t, "", "sites", "set", "old-*", "--prefix", "a/{site}"), 0, "!warning:", "changed the site policies")
 }
 
 func TestSitesSet_ChangesOnlyWhatItNames(t *testing.T) {
@@ -39,7 +39,7 @@ func TestSitesSet_ChangesOnlyWhatItNames(t *testing.T) {
 	clitest.WantParts(t, run("sites set shop-* --prefix config/ --history-age 10m"), 0, "!warning", "--behind")
 	const frozen = "holds only config/; read-only; edges keep 10m of history"
 	for _, name := range []string{"shop-2", "*shop-9", "shop-3*"} {
-		clitest.WantParts(t, run("sites set "+name+" --read-only"), 0, name+" "+frozen, "copied the rest from shop-*", "!would")
+		clitest.WantParts(t, run("sites set "+name+" --read-only"), 0, name+" "+frozen, map[bool]string{true: "keep following shop-*", false: "copied the rest from shop-*"}[name == "shop-2"], "!would")
 	}
 	clitest.WantParts(t, run("sites set kind=any --read-only"), 1, "not clear what to keep", "--replace")
 	clitest.WantParts(t, run("sites set shop-* --read-only"), 0, "shop-* "+frozen)
