@@ -34,7 +34,7 @@ func TestWebUI_EverydayTasks(t *testing.T) {
 func types(c cluster) {
 	c.put("types/on?flags=72700001", "true", "types/port?flags=72700001", "80", "types/pin?flags=72700000", "42")
 	p := c.editor().opens("key/types/port").sees("Type number").misses("72700001").opens("key/types/pin").sees("Type string")
-	p.opens("edit/types/on").sees("Type: Boolean").types("Value", "nope").clicks("Review and save").sees("from Boolean to string").clicks("Cancel")
+	p.opens("edit/types/on").sees("Type: Boolean").types("Value", "nope").clicks("Review and save").sees("which this value does not fit").misses("The type changes")
 	p.types("Value", "false").clicks("Review and save").sees("+ false").misses("The type changes").clicks("Save").sees("Type Boolean")
 	c.has("types/on", "false")
 	c.answers("kv/types/on?", `"Flags":72700001`)

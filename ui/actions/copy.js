@@ -76,7 +76,7 @@ export function copy(entries, { move = false, folder = "" } = {}) {
       h("label", h("input", { type: "checkbox", name: "overwrite" }), " Overwrite existing keys"),
       h("p", "The ACL rules and site policies of the new name apply."),
       h("p.muted", "An overwritten key gets the TTL of its source, or none. The history stays with the old name. ",
-        (several || entries[0].Folder) && "A folder of up to 10,000 keys and 4 MiB is written in one atomic step. For a larger one, keep this tab open."),
+        (several || entries[0].Folder) && "A folder of up to 12,000 keys and 17 MiB is written in one atomic step. For a larger one, keep this tab open."),
       reasonField(undefined, false),
     ],
     choices: [{ label: verb, risky: ({ overwrite }) => overwrite, run }],

@@ -6,27 +6,35 @@ import { difference } from "../kit/diff.js";
 import { h } from "../kit/dom.js";
 import { author, moment } from "../kit/format.js";
 import { notice, toast } from "../kit/parts.js";
-import { typeOf } from "../kit/types.js";
+import { fit, typeOf } from "../kit/types.js";
 import { readValue } from "../kit/value.js";
 
 const lockWarning = (record) => record?.Session && notice("warn", "This key is locked by a session.", "Saving changes the value while the session still holds the lock.");
 
+const misfit = (value) => Object.assign(new Error(`The key has the type ${value.misfit}, which this value does not fit`),
+  { hint: "Correct the value. To change the type, set the flags to 0 for a string, or first save null.", outcome: "Nothing was written." });
+
 function typeWarning(base, flags, bytes) {
-  const [before, after] = [base && typeOf(base.Flags, fromBase64(base.Value)), typeOf(flags ?? base?.Flags, bytes) ?? "string"];
+  const [before, after] = [base && typeOf(base.Flags, fromBase64(base.Value)), typeOf(flags, bytes) ?? "string"];
   return before && before !== after && notice("warn", `The type changes from ${before} to ${after}.`);
 }
 
 /**
  * save writes bytes to key with a check-and-set against base, which is the record that the user has seen, or null for
- * a new key. It keeps the flags unless flags is given. It also keeps the TTL, so ttl applies only to a new key.
+ * a new key. It keeps the flags and the type unless flags is given. It also keeps the TTL, so ttl applies only to a new key.
  * It returns {done} if editing is finished, {theirs} if the user wants to continue editing with that record as the new
  * base, and undefined if the user cancels.
  */
 export async function save({ key, base, bytes, flags, ttl, warning, reason }) {
+  const typed = (record) => (flags === undefined && record ? fit(record, fromBase64(record.Value), bytes) : { bytes, flags });
+  const first = typed(base);
+  if (first.misfit) return void toast(notice("bad", `${misfit(first).message}.`, misfit(first).hint));
   const over = (seen) => async (form) => {
     reason = form.reason ?? reason;
-    const query = { cas: seen?.ModifyIndex ?? 0, flags: flags ?? (seen ?? base)?.Flags, ttl: (seen ?? base ?? { TTL: ttl }).TTL };
-    const reply = await write(path("kv", key), { query, body: bytes, reason, signal: form.signal });
+    const value = typed(seen ?? base);
+    if (value.misfit) throw misfit(value);
+    const query = { cas: seen?.ModifyIndex ?? 0, flags: value.flags, ttl: (seen ?? base ?? { TTL: ttl }).TTL };
+    const reply = await write(path("kv", key), { query, body: value.bytes, reason, signal: form.signal });
     if (!await reply.json()) return { conflict: await newest(key, form.signal) };
     toast(`Saved ${key}`);
     return { done: true };
@@ -38,11 +46,11 @@ export async function save({ key, base, bytes, flags, ttl, warning, reason }) {
     content: [
       warning,
       lockWarning(base),
-      typeWarning(base, flags, bytes),
+      typeWarning(base, first.flags, first.bytes),
       !base && ttl && h("p", `The key will expire after ${ttl}.`),
       base?.TTL && h("p", `Saving restarts the key's time to live of ${base.TTL}.`),
       flags && flags !== (base?.Flags ?? "0") && h("p", `The flags will be set to ${flags}.`),
-      h("div.card.scrolls", difference(fromBase64(base?.Value), bytes)),
+      h("div.card.scrolls", difference(fromBase64(base?.Value), first.bytes)),
       reasonField(reason),
     ],
     choices: [{ label: warning ? "Save anyway" : "Save", kind: warning ? "danger" : "primary", risky: () => base?.Session, run: over(base) }],

@@ -19,3 +19,18 @@ export function typeOf(flags, bytes) {
   const text = new TextDecoder().decode(bytes);
   return Object.keys(plainTypes).find((type) => plainTypes[type].test(text)) ?? "string";
 }
+
+const portable = /^(true|false|[-+]?((0|[1-9]\d*)(\.\d*)?|\.\d+)(e[-+]?\d+)?|0x[\da-f]+|0o[0-7]+)$/i;
+
+/** fit returns the bytes and flags with which a value keeps the type of the record old, or else misfit, the name of that type. See document.Fit. */
+export function fit(old, oldBytes, bytes) {
+  const { Flags: flags } = old;
+  if (Number(flags) % 10 !== 1 || !typeOf(flags, oldBytes)) return { bytes, flags };
+  const [oldText, text] = [oldBytes, bytes].map((b) => new TextDecoder().decode(b).replace(/[\r\n]+$/, ""));
+  const trimmed = new TextEncoder().encode(text);
+  const [was, is] = [typeOf(flags, oldBytes), text ? typeOf(flags, trimmed) : "string"];
+  const [takesAny, isWord] = [was === "null" || was === "string", (word) => /^(true|false|yes|no|on|off)$/i.test(word)];
+  const same = (is === was || (isWord(oldText) && isWord(text))) && (portable.test(text) || !portable.test(oldText));
+  if (is !== "string" && (takesAny || is === "null" || same)) return { bytes: trimmed, flags };
+  return takesAny ? { bytes, flags: Number(flags) - documentFlags > 10 ? String(Number(flags) - 1) : "0" } : { misfit: was };
+}

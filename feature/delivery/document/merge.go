@@ -2,10 +2,12 @@ package document
 
 import (
 	"bytes"
+	"cmp"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -18,7 +20,10 @@ type Layer struct {
 
 // Merge returns the layers with only those keys that are part of the merged document. It puts each layer over the earlier
 // ones by the rules of Superseded and Inherit, and ignores the empty entries that Emptied describes.
-func Merge(layers []Layer) []Layer {
+//
+// A key also overrides an earlier one that becomes the same variable, as DB_PORT and db.port do with db/port, and takes its
+// name. keepCase tells those apart that differ in case. The error names two such keys if that meaning is in doubt.
+func Merge(layers []Layer, keepCase bool) (_ []Layer, ambiguity error) {
 	var merged []command.Record // without their prefixes
 	owners, result := map[string]int{}, make([]Layer, len(layers))
 	for i, l := range layers {
@@ -28,13 +33,14 @@ func Merge(layers []Layer) []Layer {
 			records[j].Key = strings.TrimPrefix(records[j].Key, l.Prefix)
 		}
 		if len(merged) > 0 {
+			ambiguity = cmp.Or(ambiguity, takeNames(records, merged, l.Prefix, keepCase))
 			empty := newLayerOverlay(records, merged).emptied()
 			records = slices.DeleteFunc(records, func(r command.Record) bool {
 				return slices.ContainsFunc(pathsTo(r.Key), func(path string) bool { return empty[path] })
 			})
 			o := newLayerOverlay(records, merged)
 			superseded := o.superseded()
-			records = o.inherit()
+			records, _ = o.inherit() // A layer may change a type on purpose.
 			merged = slices.DeleteFunc(merged, func(r command.Record) bool { return superseded[r.Key] })
 		}
 		for _, r := range records {
@@ -48,7 +54,7 @@ func Merge(layers []Layer) []Layer {
 		r.Key = l.Prefix + r.Key
 		l.Records = append(l.Records, r)
 	}
-	return result
+	return result, ambiguity
 }
 
 // Superseded returns the names of the stored keys that cannot remain when a document is loaded over
@@ -58,8 +64,9 @@ func Superseded(loaded, stored []command.Record, prefix string) map[string]bool 
 	return newOverlay(loaded, stored, prefix).superseded()
 }
 
-// Inherit returns the loaded keys, of which those without a type have taken the type of the stored key, if their value has it.
-func Inherit(loaded, stored []command.Record, prefix string) []command.Record {
+// Inherit returns the loaded keys, of which those without a type have taken the type of the stored key, if their value fits it.
+// The error is that of [Fit] for the first one that does not.
+func Inherit(loaded, stored []command.Record, prefix string) ([]command.Record, error) {
 	return newOverlay(loaded, stored, prefix).inherit()
 }
 
@@ -200,7 +207,7 @@ func (o *overlay) superseded() map[string]bool {
 	return superseded
 }
 
-func (o *overlay) inherit() []command.Record {
+func (o *overlay) inherit() (_ []command.Record, misfit error) {
 	base := make(map[string]command.Record, len(o.base))
 	for _, r := range o.base {
 		base[r.Key] = r
@@ -208,12 +215,17 @@ func (o *overlay) inherit() []command.Record {
 	records := slices.Clone(o.top)
 	for i, r := range records {
 		old := base[r.Key]
-		hidesListMarker := o.overridesElements(strings.TrimPrefix(r.Key, o.prefix)) // as a folder from the web UI would
-		if hidesListMarker || (r.Flags == 0 && hasTypeOf(old, r.Value)) {
+		if o.overridesElements(strings.TrimPrefix(r.Key, o.prefix)) { // A folder from the web UI would hide the list's marker.
 			records[i].Flags = old.Flags
+		} else if r.Flags == 0 && !strings.HasSuffix(r.Key, "/") {
+			value, flags, err := Fit(old, r.Value)
+			if k, _ := decodeFlags(flags); k == kindPlain || flags == QuotedFlags || (k == kindBinary && !utf8.Valid(value)) {
+				records[i].Value, records[i].Flags = value, flags
+			}
+			misfit = cmp.Or(misfit, err)
 		}
 	}
-	return records
+	return records, misfit
 }
 
 // emptied returns the paths at which top has no values, and would replace a map or list that has values.

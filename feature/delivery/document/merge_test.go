@@ -36,7 +36,11 @@ func mergeAll(t *testing.T, texts ...string) (records []command.Record) {
 	for _, text := range texts {
 		layers = append(layers, Layer{"p/", layerOf(t, text)})
 	}
-	for _, l := range Merge(layers) {
+	layers, err := Merge(layers, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, l := range layers {
 		records = append(records, l.Records...)
 	}
 	return records
@@ -86,7 +90,7 @@ func TestMerge_AgreesWithALoadOverTheDefaults(t *testing.T) {
 			t.Errorf("%s over %s: refused is %v", c.top, c.base, refused)
 		}
 		keys, superseded := map[string]command.Record{}, Superseded(loaded, stored, "p/")
-		loaded = Inherit(loaded, stored, "p/")
+		loaded, _ = Inherit(loaded, stored, "p/")
 		for _, r := range append(slices.DeleteFunc(stored, func(r command.Record) bool { return superseded[r.Key] }), loaded...) {
 			keys[r.Key] = r
 		}
@@ -119,6 +123,28 @@ func TestRender_WritesNullAsEmptyInFlatFormats(t *testing.T) {
 	for _, format := range []Format{Env, Properties} {
 		if got := render(t, format, parse(t, YAML, "{a: null, b: ~, c: 'null'}")); got != "a=\nb=\nc=null\n" {
 			t.Errorf("%s: got %q", format, got)
+		}
+	}
+}
+
+func TestMerge_GivesALayerTheMeaningOfItsVariables(t *testing.T) {
+	for _, c := range []struct{ base, top, want string }{
+		{"{db: {port: 1}}", "put DB_PORT=2", "{'db':{'port':2}}"},
+		{"{db: {max-conns: 1}}", "put db.max_conns=2", "{'db':{'max-conns':2}}"},
+		{"{l: [a, b]}", "put L_1=k", "{'l':['a','k']}"},
+		{"put DB_PORT=1", "{db: {port: 2}}", "{'DB_PORT':2}"},
+		{"{db: {port: 1}}", "put DB_USER=u", "{'DB_USER':'u','db':{'port':1}}"},
+		{"{a: {b: 1}, a_b: 2}", "put a_b=3", "{'a':{'b':1},'a_b':3}"},
+		{"{db: {port: 1}}", "{db: {Port: 2}}", "{'db':{'Port':2,'port':1}}"},
+		{"{名: a}", "{姓: b}", "{'名':'a','姓':'b'}"},
+	} {
+		if got := compactJSON(t, mergeAll(t, c.base, c.top)); got != c.want {
+			t.Errorf("%s over %s: got %s, want %s", c.top, c.base, got, c.want)
+		}
+	}
+	for base, top := range map[string]string{"{a: {b: 1}, a_b: 2}": "put A_B=3", "{a: {b: 1}}": "put A_B=2 a/b=3"} {
+		if _, err := Merge([]Layer{{"p/", layerOf(t, base)}, {"p/", layerOf(t, top)}}, false); err == nil {
+			t.Errorf("%s over %s is not refused", top, base)
 		}
 	}
 }

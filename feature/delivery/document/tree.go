@@ -131,7 +131,7 @@ func (f *flattener) addKey(key string, m member) error {
 		return errTooLarge
 	}
 	flags := encodeFlags(m.kind, m.plainName)
-	if flags == 0 && f.typed && looksTyped(m.text) {
+	if flags == 0 && f.typed && LooksTyped(m.text) {
 		flags = QuotedFlags
 	}
 	f.records = append(f.records, command.Record{Key: key, Value: []byte(m.text), Flags: flags})

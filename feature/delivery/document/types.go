@@ -1,11 +1,9 @@
 package document
 
 import (
-	"bytes"
-	"path"
+	"fmt"
 	"regexp"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/command/keyrecord"
@@ -18,7 +16,7 @@ const (
 	QuotedFlags = keyrecord.DocumentFlags + uint64(kindString)
 )
 
-const typeString = "string"
+const typeString, typeNull = "string", "null"
 
 var booleanWord = regexp.MustCompile(`^(?i:true|false|yes|no|on|off)$`)
 
@@ -26,7 +24,7 @@ var booleanWord = regexp.MustCompile(`^(?i:true|false|yes|no|on|off)$`)
 func plainType(text string) string {
 	switch tag := plainTag(text); {
 	case tag == "!!null":
-		return "null"
+		return typeNull
 	case booleanWord.MatchString(text):
 		return "Boolean"
 	case tag == "!!int", tag == "!!float", decimalNumber.MatchString(text):
@@ -39,43 +37,35 @@ func plainType(text string) string {
 	return typeString
 }
 
-// looksTyped reports whether a value can be something other than a string. An empty value is a string, unless its flags make it null.
-func looksTyped(value string) bool { return value != "" && plainType(value) != typeString }
+// LooksTyped reports whether a value can be something other than a string. An empty value is a string, unless its flags make it null.
+func LooksTyped(value string) bool { return value != "" && plainType(value) != typeString }
 
-// hasTypeOf reports whether value is not an ordinary string, and has the type of the key old.
-func hasTypeOf(old command.Record, value []byte) bool {
-	switch k, _ := decodeFlags(old.Flags); {
-	case k == kindBinary:
-		return !utf8.Valid(value)
-	case k == kindPlain:
-		_, portable := jsonLiteral(string(value))
-		_, wasPortable := jsonLiteral(string(old.Value))
-		if wasPortable && !portable { // JSON would get a string such as "off" in place of true.
-			return false
-		}
-		return looksTyped(string(value)) && plainType(string(value)) == plainType(string(old.Value))
-	}
-	return old.Flags == QuotedFlags && looksTyped(string(value))
-}
-
-// DependsOnType reports whether a put needs the old record for KeepType. If not, its flags are 0. A value that is not
-// UTF-8 needs none, because it is rendered as binary whatever its flags are.
-func DependsOnType(key string, value []byte) bool {
-	return looksTyped(string(bytes.TrimSpace(value))) || (!strings.HasSuffix(key, "/") && looksTyped(path.Base(key)))
-}
-
-// KeepType returns the flags for a value that replaces the record old: those of its type if the value has that type, and
-// otherwise those of a string. If the value looks like a number or a Boolean but becomes a string, lost names the old type.
-func KeepType(old command.Record, value []byte) (flags uint64, lost string) {
-	if hasTypeOf(old, value) {
-		return old.Flags, ""
-	}
+// Fit returns the value and the flags with which value replaces the record old and keeps its type. A null takes any type, any
+// type takes null, and the line end after a number or another unquoted value is dropped. The error says if the value does not fit.
+func Fit(old command.Record, value []byte) (_ []byte, flags uint64, _ error) {
 	k, plainName := decodeFlags(old.Flags)
-	if k == kindPlain && looksTyped(string(bytes.TrimSpace(value))) {
-		lost = plainType(string(old.Value))
+	text := strings.TrimRight(string(value), "\r\n")
+	was := plainType(string(old.Value))
+	switch takesAny := was == typeNull || was == typeString; {
+	case k != kindString && k != kindPlain, old.Flags == QuotedFlags && LooksTyped(string(value)):
+		return value, old.Flags, nil
+	case k == kindString:
+	case LooksTyped(text) && (takesAny || isNull(text) || isSameType(string(old.Value), text)):
+		return []byte(text), old.Flags, nil
+	case !takesAny:
+		return value, encodeFlags(kindString, plainName), fmt.Errorf("%q has the type %s, which the new value does not fit", old.Key, was)
 	}
-	return encodeFlags(kindString, plainName), lost
+	return value, encodeFlags(kindString, plainName), nil
 }
+
+func isSameType(old, text string) bool {
+	_, portable := jsonLiteral(text)
+	_, wasPortable := jsonLiteral(old)
+	return plainType(text) == plainType(old) && (portable || !wasPortable) // JSON would get a string such as "off" in place of true.
+}
+
+// HasType reports whether flags record a type.
+func HasType(flags uint64) bool { return flags-keyrecord.DocumentFlags < 2*keyrecord.DocumentPlainName }
 
 // Text returns the value of a key for a format without types, in which a null is empty.
 func Text(r command.Record) []byte {

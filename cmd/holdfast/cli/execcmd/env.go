@@ -117,21 +117,23 @@ func (f *envFlags) assign(records []iter.Seq[command.Record]) (map[string]comman
 	for i, prefix := range f.prefixes {
 		layers[i] = document.Layer{Prefix: prefix, Records: slices.Collect(records[i])}
 	}
+	layers, err := document.Merge(layers, f.keepCase)
+	if err != nil {
+		return nil, err
+	}
 	all := map[string]command.Record{}
-	for _, l := range document.Merge(layers) {
-		own := map[string]command.Record{}
+	for _, l := range layers {
 		for _, r := range l.Records {
 			if !setsVariable(r, l.Prefix) {
 				continue
 			}
 			r.Value = document.Text(r)
 			name := f.variableName(r.Key[len(l.Prefix):])
-			if other, taken := own[name]; taken {
+			if other, taken := all[name]; taken {
 				return nil, document.VariableCollision(other.Key, r.Key, name)
 			}
-			own[name] = r
+			all[name] = r
 		}
-		maps.Copy(all, own)
 	}
 	if len(all) == 0 && !f.allowEmpty {
 		return nil, problem.New("check --prefix, or add --allow-empty", "there are no keys under %q", strings.Join(f.prefixes, ", "))

@@ -369,7 +369,7 @@ func (f *fileSync) update(v version) error {
 		f.installer.inheritFiles(f.source(origin.Record{}))
 	}
 
-	err := f.checkCounts(v)
+	err := cmp.Or(v.ambiguity, f.checkCounts(v))
 	if err == nil && !f.written {
 		if err = f.reviewFirstWrite(v); err != nil && slices.ContainsFunc(f.layers, (*layer).isCopying) {
 			return f.listAgain(f.hold(v, err)) // The end of the copy may change no key.

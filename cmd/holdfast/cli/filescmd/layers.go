@@ -49,6 +49,8 @@ type version struct {
 	indexes loop.Indexes
 	layers  []string // see loop.Version.Layers
 	digest  string   // covers names, flags and values, so a rollback brings an earlier digest back
+	// ambiguity is the error of document.Merge.
+	ambiguity error
 }
 
 // mergedPrefix returns the prefix of merged keys. For several layers it equals none of theirs, so that kv load does
@@ -94,7 +96,8 @@ func (f *fileSync) merge() version {
 		v.records, v.digest = layers[0].Records, v.layers[0]
 		return v
 	}
-	for _, l := range document.Merge(layers) {
+	layers, v.ambiguity = document.Merge(layers, false)
+	for _, l := range layers {
 		for _, r := range l.Records {
 			r.Key = f.prefix + strings.TrimPrefix(r.Key, l.Prefix)
 			v.records = append(v.records, r)

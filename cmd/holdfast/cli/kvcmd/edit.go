@@ -23,6 +23,7 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/consistency"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/display"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/feature/delivery/document"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/termsafe"
 )
@@ -185,8 +186,14 @@ func (e *keyEdit) write(ctx context.Context, value []byte, opts []client.WriteOp
 		if now.CreateRevision != e.base.CreateRevision || !bytes.Equal(now.Value, e.base.Value) || attempt == maxEditAttempts {
 			return client.Meta{}, e.conflict(now)
 		}
+		flags := now.Flags
+		if document.HasType(flags) {
+			if value, flags, err = document.Fit(now, value); err != nil {
+				return client.Meta{}, problem.New("your text is in "+e.file+"; "+cliutil.Remedy(errMisfit(err)), "nothing was written, because %w", err)
+			}
+		}
 		ok, meta, err := e.c.Put(ctx, now.Key, value,
-			append(opts, client.CAS(now.ModifyRevision), client.Flags(now.Flags), client.TTL(now.TTL), client.Once())...)
+			append(opts, client.CAS(now.ModifyRevision), client.Flags(flags), client.TTL(now.TTL), client.Once())...)
 		if consistency.Failed(err) {
 			return meta, e.failure(now, err)
 		}

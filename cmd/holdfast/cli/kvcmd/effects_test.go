@@ -1,6 +1,7 @@
 package kvcmd
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -62,10 +63,10 @@ func TestKV_EverydayUseHasNoEffects(t *testing.T) {
 		"kv cp --recurse app/ b/", "kv mv --recurse b/ c/", "kv delete --recurse --yes c/")
 }
 
-func TestKVPut_SendsOneRequestForText(t *testing.T) {
+func TestKVPut_NeedsTheLeaderOnceForText(t *testing.T) {
 	n := clitest.NewFakeNode(t)
 	clitest.SucceedLines(t, "kv put k v")
-	if n.Requests != 1 {
+	if !slices.Equal(n.Queries, []string{"stale=", "cas=0&flags=0"}) {
 		t.Errorf("sent %q", n.Queries)
 	}
 }

@@ -1,6 +1,7 @@
 package kvcmd
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/feature/delivery/document"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 func newKVPut() *cobra.Command {
@@ -34,7 +36,9 @@ on disk at a majority of the voters.
 With --ttl, the cluster deletes the key after that time, unless it is written
 again or renewed with "holdfast kv renew". A put replaces the TTL and the flags
 that the key had. But without --flags, a key from holdfast kv load keeps its
-type, such as number or Boolean, if the new value has that type too.`,
+type, such as number or Boolean, and a value that does not fit is refused. To
+change the type, use --flags 0 for a string, or --flags 72700001 for a number,
+a Boolean or null.`,
 		Example: `  holdfast kv put app/colour green
   holdfast kv put app/config @config.json
 
@@ -104,44 +108,56 @@ type keyPut struct {
 	opts  []client.WriteOption
 }
 
-// run writes the value. It reads the key first only if the value could keep the key's type. That read is local, and a
-// check-and-set proves that it was current, so the put normally needs the leader only once.
+// run writes the value. It first reads the key's type from the local replica. A check-and-set proves that the type is current, so
+// the put normally needs the leader only once.
 func (p *keyPut) run(flags uint64) (bool, client.Meta, error) {
-	if p.cmd.Flags().Changed("flags") || !document.DependsOnType(p.key, p.value) || (p.cas != nil && *p.cas == 0) {
-		return p.write(flags, p.cas)
+	if p.cmd.Flags().Changed("flags") || (p.cas != nil && *p.cas == 0) {
+		if flags == document.PlainFlags { // as the refusal advises
+			p.value = bytes.TrimRight(p.value, "\r\n")
+		}
+		return p.write(p.value, flags, p.cas)
 	}
 	for attempt, mode := 0, client.Stale(); ; attempt, mode = attempt+1, client.Consistent() {
 		old, _, err := p.c.Get(p.cmd.Context(), p.key, mode)
 		switch {
 		case err == nil || errors.Is(err, command.ErrKeyNotFound):
 		case cliutil.IsUnreadable(err):
-			return p.write(0, p.cas)
+			return p.write(p.value, 0, p.cas)
 		default:
 			return false, client.Meta{}, err
 		}
 
-		cas, isLast := p.cas, p.cas != nil || attempt == maxTypedAttempts
-		if !isLast {
-			cas = &old.ModifyRevision
-		} else if attempt == 0 && old.ModifyRevision != *cas { // The replica may be behind.
+		value, flags, err := document.Fit(old, p.value)
+		isOutdated := p.cas != nil && old.ModifyRevision != *p.cas
+		switch {
+		case attempt == 0 && (err != nil || isOutdated): // The replica may be behind.
 			continue
+		case err != nil && !isOutdated:
+			return false, client.Meta{}, errMisfit(err)
+		case p.cas != nil, attempt >= maxTypedAttempts,
+			attempt > 0 && !document.HasType(old.Flags) && !document.LooksTyped(string(bytes.TrimSpace(value))):
+			return p.write(value, flags, p.cas)
 		}
-		flags, lost := document.KeepType(old, p.value)
-		ok, meta, err := p.write(flags, cas)
-		if ok && lost != "" {
-			cliutil.Warnf(p.cmd, "%s is now a string, because the value does not have its old type (%s); "+
-				"to store a number, a Boolean or null, add --flags %d", p.key, lost, document.PlainFlags)
+		ok, meta, err := p.write(value, flags, &old.ModifyRevision)
+		if errors.Is(err, command.ErrMirrored) { // A mirror forwards only plain puts.
+			return p.write(value, flags, nil)
 		}
-		if ok || err != nil || isLast {
+		if ok || err != nil {
 			return ok, meta, err
 		}
 	}
 }
 
-func (p *keyPut) write(flags uint64, cas *uint64) (bool, client.Meta, error) {
+// errMisfit returns the refusal for an error of document.Fit.
+func errMisfit(err error) error {
+	return problem.New(fmt.Sprintf("correct the value, or change the type: holdfast kv put --flags 0 stores a string, and --flags %d a number, a Boolean or null",
+		document.PlainFlags), "nothing was written, because %w", err)
+}
+
+func (p *keyPut) write(value []byte, flags uint64, cas *uint64) (bool, client.Meta, error) {
 	opts := append(slices.Clone(p.opts), client.Flags(flags))
 	if cas != nil {
 		opts = append(opts, client.CAS(*cas))
 	}
-	return p.c.Put(p.cmd.Context(), p.key, p.value, opts...)
+	return p.c.Put(p.cmd.Context(), p.key, value, opts...)
 }

@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
-	"github.com/holdfast-db/holdfast/feature/delivery/document"
 )
 
 func TestKVPut_KeepsTheTypeOfALoadedKey(t *testing.T) {
@@ -15,16 +14,30 @@ func TestKVPut_KeepsTheTypeOfALoadedKey(t *testing.T) {
 	const defaults = "{b: true, i: 1, l: [1, 2], s: a, q: '1', t: 1, f: 1, m: {80: http}}"
 	clitest.Run(t, defaults, "kv", "load", "--format=yaml", "-", "app/").WantResult(t, 0)
 	clitest.WantNoWarning(t, "kv put app/b false", "kv put app/i 2.5", "kv put app/l/1 3", "kv put app/s 4", "kv put app/q 5",
-		"kv put app/t auto", "kv put --flags 0 app/f 6", "kv put app/m/80 www", "kv put app/u 7")
+		"kv put --flags 0 app/t auto", "kv put --flags 0 app/f 6", "kv put app/m/80 www", "kv put app/u 7")
 	clitest.Run(t, "", "kv", "render", "app/").WantOutput(t,
 		"b: false\nf: \"6\"\ni: 2.5\nl:\n  - 1\n  - 3\nm:\n  80: www\nq: \"5\"\ns: \"4\"\nt: auto\nu: \"7\"\n")
 
 	clitest.WantNoWarning(t, "kv put shop/b true", "kv put shop/l/0 8", "kv put shop/q 9")
 	clitest.WantParts(t, clitest.Run(t, "", "kv", "render", "app/", "shop/"), 0, "b: true", "l: - 8 - 3", `q: "9"`)
-	for _, notBoolean := range []string{"0", "off"} { // JSON has only true and false.
-		clitest.WantNoWarning(t, fmt.Sprint("kv put app/b true --flags ", document.PlainFlags))
-		clitest.WantOnStderr(t, 0, "now a string", "kv", "put", "app/b", notBoolean)
+}
+
+func TestKVPut_RefusesAValueThatDoesNotFitTheType(t *testing.T) {
+	clitest.StartInDirWithACLs(t)
+	clitest.Run(t, "{b: true, i: 1, m: null, s: null, z: 1}", "kv", "load", "--format=yaml", "-", "app/").WantResult(t, 0)
+	for _, line := range []string{"b flase", "b 0", "b off", "i 8o80", "i true"} { // JSON has only true and false.
+		clitest.WantLine(t, "kv put app/"+line, 1, "--flags 0 stores a string")
 	}
+	clitest.Run(t, "", "kv", "put", "app/i", "-").WantError(t, "type number")
+	clitest.Run(t, "b=flase", "kv", "load", "--format=env", "-", "app/").WantError(t, "type Boolean")
+	clitest.Run(t, "b=flase", "kv", "load", "--format=env", "--prune", "--yes", "-", "app/").WantError(t, "type Boolean")
+	clitest.Run(t, "b=true\ni=1\nm=null\ns=null\nz=1", "kv", "load", "--format=env", "--prune", "-", "app/").WantResult(t, 0)
+	t.Setenv("EDITOR", "sed -i s/true/flase/")
+	clitest.WantLine(t, "kv edit app/b", 1, "type Boolean")
+
+	clitest.Run(t, "8080\r\n", "kv", "put", "app/i", "-").WantResult(t, 0)
+	clitest.WantNoWarning(t, "kv put app/b false", "kv put app/m 30", "kv put app/s text", "kv put app/z null")
+	clitest.Run(t, "", "kv", "render", "app/").WantOutput(t, "b: false\ni: 8080\nm: 30\ns: text\nz: null\n")
 }
 
 func TestKVPut_ReadsOnlyWhatTheTypeNeeds(t *testing.T) {
@@ -35,8 +48,10 @@ func TestKVPut_ReadsOnlyWhatTheTypeNeeds(t *testing.T) {
 		conflicts int
 		want      string
 	}{
-		"text":            {"green", nil, 0, "put"},
-		"binary":          {"\xff", nil, 0, "put"},
+		"text":            {"green", []int{untyped}, 0, "stale put:cas=1"},
+		"binary":          {"\xff", []int{untyped}, 0, "stale put:cas=1"},
+		"text just now":   {"green", []int{typed, untyped}, 0, "stale consistent put"},
+		"busy text":       {"green", []int{untyped, untyped}, 1, "stale put:cas=1 consistent put"},
 		"own flags":       {"1 --flags 7", nil, 0, "put:flags=7"},
 		"new key":         {"1 --cas 0", nil, 0, "put:cas=0"},
 		"number":          {"1", []int{typed}, 0, "stale put:cas=1&flags=72700001"},

@@ -104,7 +104,7 @@ func TestAwait_NamesTheSitesThatLackTheWrite(t *testing.T) {
 		return false
 	})
 	clitest.WantParts(t, clitest.Run(t, "", "kv", "put", "a", "v", "--await", "all", "--wait", "3s"), 0, "!not satisfied")
-	if got := n.Take(); len(got) != 1 || !strings.Contains(got[0], "await=all&flags=0&wait=3s") {
+	if got := n.Take(); len(got) != 2 || !strings.Contains(got[1], "await=all&cas=0&flags=0&wait=3s") {
 		t.Errorf("sent %q", got)
 	}
 	clitest.WantParts(t, clitest.Run(t, "", "kv", "put", "a", "v", "--await", "shop-*,east"), cliutil.ExitUnavailable, "committed at revision 9", "not confirmed by east, shop-1 and 28 more", "cloned edge cannot confirm writes: till-1, till-2", "nodes --behind")
