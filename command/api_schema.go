@@ -13,7 +13,7 @@ const MaxSchemas = 256
 
 // SchemaRules are the requirements of a schema. An empty field requires nothing.
 type SchemaRules struct {
-	// Format is "json", "yaml", "toml" or "int".
+	// Format is "json", "yaml", "toml", "int" or "document".
 	Format string `json:",omitempty"`
 	// JSONSchema is a JSON Schema that the parsed value must satisfy. It needs a Format.
 	JSONSchema json.RawMessage `json:",omitempty"`
@@ -76,6 +76,25 @@ func ValidatedOps(c Command) iter.Seq2[int, TxnOp] {
 	return func(yield func(int, TxnOp) bool) {
 		for i := 0; c != nil; i++ {
 			if op, ok := c.op(i); !ok || (op.Verb.Puts() && !exemptFromSchemas(c, i) && !yield(i, op)) {
+				return
+			}
+		}
+	}
+}
+
+// DocumentOps is like ValidatedOps for the schemas of documents. It adds the deletes, the renewals with a TTL, and the
+// writes of a rollout that is not rolled back, because a document also depends on its other keys.
+func DocumentOps(c Command) iter.Seq2[int, TxnOp] {
+	return func(yield func(int, TxnOp) bool) {
+		step, isStep := c.(*RolloutStep)
+		for i := 0; c != nil; i++ {
+			op, ok := c.op(i)
+			if !ok {
+				return
+			}
+			applies := !exemptFromSchemas(c, i) || (isStep && !step.Restores)
+			changes := op.Verb.Puts() || op.Verb.Deletes() || op.TTL != 0
+			if applies && changes && !yield(i, op) {
 				return
 			}
 		}

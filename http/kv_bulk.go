@@ -17,11 +17,12 @@ import (
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/effect"
 	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
+	"github.com/holdfast-db/holdfast/internal/keyplan"
 	"github.com/holdfast-db/holdfast/internal/mirrorscope"
 )
 
 const (
-	// chunkBytes and chunkPairs limit the size of each write of an upload.
+	// chunkBytes and chunkPairs limit the size of each write of an upload, unless a schema may apply.
 	chunkBytes = 256 << 10
 	chunkPairs = 1000
 	// chunksInFlight is the maximum number of concurrent writes of one upload.
@@ -72,8 +73,12 @@ func (s *Server) putBulk(x *Exchange) error {
 		ctx:    ctx,
 		cancel: cancel,
 		window: x.uploadWindow(x.Root()+prefix, hasSchemas),
+		limit:  keyplan.Size{Keys: chunkPairs, Bytes: chunkBytes},
 		groups: make(chan []uploaded),
 		ended:  make(chan struct{}),
+	}
+	if hasSchemas {
+		up.limit = keyplan.Deploy // A part of a document may be invalid.
 	}
 	up.dryRun = x.effects == onlyChecked
 	up.mustCheck = asked || up.dryRun
@@ -139,7 +144,8 @@ type upload struct {
 	waits  Waits
 	ctx    context.Context // for the writes
 	cancel context.CancelFunc
-	window int // the maximum length of inFlight
+	window int          // the maximum length of inFlight
+	limit  keyplan.Size // of a chunk
 	// mustCheck is set if the request asks for a check of its effects.
 	mustCheck, dryRun bool
 
@@ -210,7 +216,10 @@ func (c *chunk) command() command.Command {
 	return &command.Txn{Ops: ops}
 }
 
-func (c *chunk) full() bool { return c.count >= chunkPairs || c.bytes >= chunkBytes }
+// nextIsFull reports whether the chunk that is being filled has reached its limit.
+func (up *upload) nextIsFull() bool {
+	return int(up.next.count) >= up.limit.Keys || up.next.bytes >= up.limit.Bytes
+}
 
 // add appends a record. A repeated key replaces the earlier record, because the last write would
 // win anyway.
@@ -289,7 +298,7 @@ func (up *upload) read(prefix string, hasSchemas bool) error {
 				up.x.extendReadDeadline(0)
 			}
 			if err == io.EOF && whole {
-				if err := up.x.validateUpload(prefix, group); err != nil {
+				if err := up.x.validateUpload(prefix, group, up.limit); err != nil {
 					return err
 				}
 			}
@@ -369,7 +378,7 @@ func (up *upload) run(unread *error) error {
 
 	groups := up.groups
 	for {
-		for len(up.rest) > 0 && !up.next.full() {
+		for len(up.rest) > 0 && !up.nextIsFull() {
 			up.add(up.rest[0])
 			up.rest = up.rest[1:]
 		}
@@ -382,7 +391,7 @@ func (up *upload) run(unread *error) error {
 		}
 
 		in := groups
-		if up.next.full() {
+		if up.nextIsFull() {
 			in = nil // apply backpressure to the client
 		}
 		// The request's context is canceled both when the client disconnects and when the body is
@@ -431,7 +440,7 @@ func (up *upload) ready(last bool) bool {
 	case up.next.overlaps || n == up.window:
 		return false
 	default:
-		return last || up.next.full()
+		return last || up.nextIsFull()
 	}
 }
 

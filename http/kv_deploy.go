@@ -57,6 +57,9 @@ func (s *Server) putDeploy(x *Exchange) error {
 	}
 
 	c, effects, err := d.plan()
+	if x.IsDryRun() && s.validator != nil { // A token that may only read gets this result too.
+		err = cmp.Or(x.visibleViolation(s.validator.Write(x, d.command())), err)
+	}
 	if err == nil {
 		err = x.Review(func(p *command.Plan) error {
 			if len(effects.Effects) > 0 && !x.isRepeated(request) {

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/keyplan"
 )
 
 // The leader validates each write. A request that needs several writes is also validated here, as a whole, so
@@ -23,6 +24,8 @@ type Validator interface {
 	Values(x *Exchange, prefix string, values []command.KV) (hasSchemas bool, err error)
 	// Copy validates the targets of a copy whose sources follow after.
 	Copy(x *Exchange, req *command.CopyRequest, after string) error
+	// Write validates the values and documents that c would store. c only sets and deletes keys.
+	Write(x *Exchange, c command.Command) error
 }
 
 // SetValidator must be called before Serve. Without a validator, all values are valid.
@@ -48,7 +51,7 @@ func (x *Exchange) uploadMeetsSchemas(prefix string) bool {
 }
 
 // validateUpload validates the records of a whole upload that needs several writes, before the first of them.
-func (x *Exchange) validateUpload(prefix string, records []uploaded) error {
+func (x *Exchange) validateUpload(prefix string, records []uploaded, chunk keyplan.Size) error {
 	var values []command.KV
 	size := 0
 	for _, r := range records {
@@ -56,7 +59,7 @@ func (x *Exchange) validateUpload(prefix string, records []uploaded) error {
 			values, size = append(values, r.KV), size+len(r.Key)+len(r.Value)
 		}
 	}
-	if x.s.validator == nil || (len(records) <= chunkPairs && size < chunkBytes) {
+	if x.s.validator == nil || (len(records) <= chunk.Keys && size < chunk.Bytes) {
 		return nil
 	}
 	if _, err := x.s.validator.Values(x, prefix, values); !errors.Is(err, command.ErrNotOnEdge) {

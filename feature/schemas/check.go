@@ -2,6 +2,7 @@ package schemas
 
 import (
 	"bytes"
+	"cmp"
 	"strings"
 	"time"
 
@@ -35,16 +36,16 @@ func (a *api) postSchemaCheck(x *http.Exchange) error {
 				return false
 			}
 		}
-		return strings.HasPrefix(key, prefix) && schemas.Covers(x.Root()+key)
+		return strings.HasPrefix(key, prefix) && (schemas.Covers(x.Root()+key) || schemas.InDocument(x.Root()+key))
 	}
 	page := command.SchemaCheck{Violations: []command.Violation{}, After: x.Query.Get(http.ParamAfter)}
 	if page.After == "" { // Waiters come first, because their values may move to the keys at any time.
 		err = a.checkWaiters(x, &page, schemas, selects)
 	}
 	if err == nil {
-		err = checkKeys(x, &page, schemas, prefix, selects)
+		err = a.checkKeys(x, &page, schemas, prefix, selects)
 	}
-	page.Partial = !x.MayReadTree(prefix)
+	page.Partial = page.Partial || !x.MayReadTree(prefix)
 	return x.ReplyOrFail(page, err)
 }
 
@@ -81,25 +82,55 @@ func readValues(
 }
 
 // checkKeys validates the selected keys that follow page.After, and advances it.
-func checkKeys(x *http.Exchange, page *command.SchemaCheck, schemas *valueschema.Set, prefix string, selects func(key string) bool) error {
+func (a *api) checkKeys(x *http.Exchange, page *command.SchemaCheck, schemas *valueschema.Set, prefix string, selects func(key string) bool) error {
 	records, next, err := readValues(x, command.ReadConsistent, prefix, page.After, func(_ command.View, rec command.Record) bool { return selects(rec.Key) })
 	if err != nil {
 		return err
 	}
+	previous, began := page.After, time.Now()
 	page.After = next
-	began := time.Now()
 	for _, rec := range records {
-		err := validateValue(x, schemas, rec.Key, rec.Value)
-		if v, ok := err.(*command.Violation); ok {
-			page.Violations = append(page.Violations, *v)
-		} else if err != nil {
+		err := addViolation(page, validateValue(x, schemas, rec.Key, rec.Value))
+		if err == nil && schemas.InDocument(x.Root()+rec.Key) {
+			err = a.checkDocuments(x, page, schemas, rec.Key, previous)
+		}
+		if err != nil {
 			return err
 		}
-		page.Checked++
+		page.Checked, previous = page.Checked+1, rec.Key
 		if time.Since(began) > checkPageTime {
 			page.After = rec.Key
 			break
 		}
 	}
+	return nil
+}
+
+// checkDocuments validates the documents that begin with key, which follows the key previous.
+func (a *api) checkDocuments(x *http.Exchange, page *command.SchemaCheck, schemas *valueschema.Set, key, previous string) error {
+	if previous != "" {
+		previous = x.Root() + previous
+	}
+	documents, err := command.ReadWith(x.Context(), a.server.Unguarded(), command.ReadStale, func(v command.View) ([]*valueschema.Document, error) {
+		return schemas.StoredDocuments(v, x.Root()+key, previous)
+	})
+	for _, d := range documents {
+		prefix, inside := strings.CutPrefix(d.Prefix, x.Root())
+		if !inside || !x.MayReadTree(prefix) {
+			page.Partial = true
+			continue
+		}
+		err = cmp.Or(err, addViolation(page, renamed(schemas.ValidateDocuments(chargedTo(x), d), prefix)))
+	}
+	return err
+}
+
+// addViolation adds err to page if it is a violation, and otherwise returns it.
+func addViolation(page *command.SchemaCheck, err error) error {
+	v, ok := err.(*command.Violation)
+	if !ok {
+		return err
+	}
+	page.Violations = append(page.Violations, *v)
 	return nil
 }

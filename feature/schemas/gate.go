@@ -18,12 +18,22 @@ type Gate struct {
 	current  node.SettingsCache[*valueschema.Set]
 }
 
-// Admit refuses a write that violates a schema.
+// Admit refuses a write that violates a schema. A write to a document gets a hold, for which the next one waits.
 func (g *Gate) Admit(ctx context.Context, w node.Write) (node.Write, node.Hold, error) {
 	schemas, err := g.current.Get(g.State, func(v command.View) (*valueschema.Set, error) { return g.compiled.Read(v) })
-	if err == nil && coversAny(schemas, w.Command) {
-		err = validation{g.State, schemas}.checkWrite(ctx, &w)
+	if err != nil || (!coversAny(schemas, w.Command) && !schemas.ChangesDocuments(w.Command)) {
+		return w, nil, err
 	}
+	ctx, cancel := w.UntilExpiry(ctx)
+	defer cancel()
+	unlock, err := schemas.LockDocuments(ctx, w.Command)
+	if err != nil {
+		return w, nil, err
+	}
+	if err = (validation{g.State, schemas}).checkWrite(ctx, &w); err == nil {
+		return w, unlocker(unlock), nil
+	}
+	unlock()
 	if v, ok := err.(*command.Violation); ok {
 		if g.HasResultOf(w.Once) { // a repetition writes nothing, and must get the original result
 			return w, nil, nil
@@ -32,6 +42,11 @@ func (g *Gate) Admit(ctx context.Context, w node.Write) (node.Write, node.Hold, 
 	}
 	return w, nil, err
 }
+
+type unlocker func()
+
+// Release implements node.Hold.
+func (unlock unlocker) Release(error) { unlock() }
 
 // coversAny reports whether a schema applies to an operation of c.
 func coversAny(schemas *valueschema.Set, c command.Command) bool {

@@ -18,15 +18,13 @@ type validation struct {
 	schemas *valueschema.Set
 }
 
-// checkWrite returns a *command.Violation for the first invalid operation of w. It amends increments, and
+// checkWrite returns a *command.Violation for the first invalid operation or document of w. It amends increments, and
 // releases without a value, so that they cannot store an invalid value.
 func (va validation) checkWrite(ctx context.Context, w *node.Write) error {
-	ctx, cancel := w.UntilExpiry(ctx)
-	defer cancel()
 	ctx = provenance.WithAuthor(ctx, w.Author)
 	amended := map[int]command.TxnOp{}
 	for i, op := range command.ValidatedOps(w.Command) {
-		if !va.schemas.Covers(op.Key) {
+		if !va.schemas.Covers(op.Key) && !va.schemas.InDocument(op.Key) {
 			continue
 		}
 		if changed, err := va.checkOp(ctx, w.Command, i, &op); err != nil {
@@ -35,7 +33,19 @@ func (va validation) checkWrite(ctx context.Context, w *node.Write) error {
 			amended[i] = op
 		}
 	}
-	return amend(w, amended)
+	if err := amend(w, amended); err != nil || !va.schemas.ChangesDocuments(w.Command) {
+		return err
+	}
+	view, err := va.state.View()
+	if err != nil {
+		return err
+	}
+	documents, err := va.schemas.DocumentsAfter(view, w.Command)
+	view.Close()
+	if err != nil {
+		return err
+	}
+	return va.schemas.ValidateDocuments(ctx, documents...)
 }
 
 // checkOp validates op, which is operation i of c, and reports whether it has changed op.

@@ -97,7 +97,11 @@ func TestLoad_ValidatesTheResultingDocument(t *testing.T) {
 	clitest.WantLine(t, "kv load more.yaml s/a/ --prune --yes", 1, "'port'")
 	clitest.WantLine(t, "kv load all.yaml s/ --dry-run", 1, `"s/b/" at /port`)
 	clitest.WantLine(t, "kv load good.yaml s/a/db/", 1, "/db/port")
-	clitest.WantLine(t, "kv load good.yaml s/a/db/"+token("--write-prefix=s/a/db/"), 0, "not validated")
+	clitest.WantLine(t, "kv load good.yaml s/a/db/"+token("--write-prefix=s/a/db/"), 1, "/db/port")
+	clitest.WantLine(t, "kv load bad.yaml s/a/ --dry-run"+token("--read-prefix=s/a/"), 1, `"s/a/" at /port`)
+	clitest.WantLine(t, "kv load more.yaml s/a/ --dry-run"+token("--read-prefix=s/a/"), 0, "no changes")
+	clitest.SucceedLines(t, "schema unset s/{site}/", "kv load good.yaml s/a/db/", "kv load good.yaml s/b/")
+	clitest.WantLine(t, "schema set s/{site}/ --format document --json-schema s", 0, "5 keys checked, 1 invalid")
 	clitest.WantLine(t, "schema check s/", 1, "/db/port")
 }
 

@@ -2,6 +2,7 @@ package schemas
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"strings"
 
@@ -97,15 +98,38 @@ func (a *api) Copy(x *http.Exchange, req *command.CopyRequest, after string) err
 	return err
 }
 
+// Write implements http.Validator.
+func (a *api) Write(x *http.Exchange, c command.Command) error {
+	c = command.WithRoot(c, x.Root())
+	for key := range command.NamedKeys(c) {
+		if err := x.Need(acl.Read, acl.Key, key); err != nil {
+			return err
+		}
+	}
+	if a.server.IsEdge() {
+		return a.upstream.ValidateWrite(x.Context(), c)
+	}
+	return a.compiled.ValidateWrite(chargedTo(x), a.server.Unguarded(), c)
+}
+
 // validateValue validates a value at the client's expense. The key is relative to the token's root.
 func validateValue(x *http.Exchange, schemas *valueschema.Set, key string, value []byte) error {
-	ctx := x.Context()
-	if who := x.Identity(); who != nil {
-		var author command.Author
-		who.Sign(&author)
-		ctx = provenance.WithAuthor(ctx, &author)
+	return renamed(schemas.Validate(chargedTo(x), x.Root()+key, value), key)
+}
+
+// chargedTo returns the context for validations at the client's expense.
+func chargedTo(x *http.Exchange) context.Context {
+	who := x.Identity()
+	if who == nil {
+		return x.Context()
 	}
-	err := schemas.Validate(ctx, x.Root()+key, value)
+	var author command.Author
+	who.Sign(&author)
+	return provenance.WithAuthor(x.Context(), &author)
+}
+
+// renamed returns err, which names key if it is a violation.
+func renamed(err error, key string) error {
 	if v, ok := err.(*command.Violation); ok {
 		v.Key = key
 	}

@@ -47,8 +47,11 @@ func NewPlan(ctx context.Context, c *client.Client, source Source, listed []comm
 	rules := keysync.Options{KeepFlags: !source.IsDocument(), Delete: func(string) bool { return o.Prune }}
 	if source.IsDocument() {
 		rules.Conflicts = document.Superseded(source.Records, p.stored, source.Prefix)
-		if !o.Prune {
-			source.Records = document.Inherit(source.Records, p.stored, source.Prefix)
+		if !o.Prune || source.Format.IsFlat() {
+			source.Records, err = document.Inherit(source.Records, p.stored, source.Prefix)
+		}
+		if err != nil && source.Format.IsFlat() { // The other formats state the type of each value.
+			return nil, problem.New("correct "+source.Name+", or change the type with holdfast kv put --flags 0", "nothing was changed, because %w", err)
 		}
 	}
 	if p.Plan, err = keysync.NewPlan(source.Records, p.stored, rules); err != nil {
@@ -102,13 +105,27 @@ func (p *Plan) checkErasure(allowEmpty bool) error {
 	return nil
 }
 
-// Validate checks the new values against the cluster's schemas, like [client.Client.ValidateValues].
+// Validate returns [command.ErrSchemaViolation] if a schema would reject the plan. It returns [command.ErrNotOnEdge] if
+// the node's site may not write all of its keys.
 func (p *Plan) Validate(ctx context.Context) error {
-	return p.client.ValidateValues(ctx, p.source.Prefix, func(yield func(string, []byte) bool) {
+	hasSchemas := false
+	err := p.client.ValidateValues(ctx, p.source.Prefix, func(yield func(string, []byte) bool) {
+		hasSchemas = true
 		for _, change := range p.Changes {
 			if change.Action != keysync.Delete && !yield(strings.TrimPrefix(change.Key, p.source.Prefix), change.New.Value) {
 				return
 			}
 		}
 	})
+	if err != nil || !hasSchemas || len(p.Changes) == 0 {
+		return err
+	}
+	_, err = client.DryRun(ctx, func(ctx context.Context) error { // Only a deploy's dry run covers documents.
+		_, err := p.client.Deploy(ctx, p.source.Prefix, p.request())
+		return err
+	})
+	if errors.Is(err, command.ErrForbidden) { // The node checks the right to write after the schemas.
+		return nil
+	}
+	return err
 }

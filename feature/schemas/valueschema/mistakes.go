@@ -62,3 +62,29 @@ func excludesIntegers(s *jsonschema.Schema) bool {
 	}
 	return excludesIntegers(s.Ref) || slices.ContainsFunc(s.AllOf, excludesIntegers) || noneOf(s.AnyOf) || noneOf(s.OneOf)
 }
+
+// MissesFields reports whether s has rules for fields and covers some of the records, none of whose values has fields.
+func MissesFields(s command.Schema, records []command.Record) bool {
+	e := entry{Schema: s}
+	records = slices.DeleteFunc(slices.Clone(records), func(r command.Record) bool { _, ok := e.covers(r.Key); return !ok })
+	if len(records) == 0 {
+		return false
+	}
+	r, err := compile(s)
+	if err != nil || r.schema == nil {
+		return false
+	}
+	for _, record := range records {
+		if documents, v := parse(r.parse, record.Value, maxElements); v == nil {
+			if _, ok := documents[0].(map[string]any); ok {
+				return false
+			}
+		}
+	}
+	for sub := range reachable(r.schema, inPlaceSchemas) {
+		if len(sub.Properties)+len(sub.PatternProperties)+len(sub.Required) > 0 || sub.AdditionalProperties != nil {
+			return true
+		}
+	}
+	return false
+}

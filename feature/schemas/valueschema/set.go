@@ -39,8 +39,10 @@ type Cache struct {
 // Set is an immutable set of schemas. It stays valid after the view that it was read from is closed.
 type Set struct {
 	entries []*entry
-	turns   *fair.Semaphore
-	valid   map[checkedValue]bool // nil unless the set is from Remembering
+	// documents holds the entries with DocumentFormat.
+	documents []*entry
+	turns     *fair.Semaphore
+	valid     map[checkedValue]bool // nil unless the set is from Remembering
 }
 
 // checkedValue identifies a value by its address, together with the rules that it was checked against.
@@ -53,7 +55,7 @@ type checkedValue struct {
 // Remembering returns a copy of s that checks a slice only once for each schema, however many keys it is the
 // value of. The slices must not change, and the copy is not safe for concurrent use.
 func (s *Set) Remembering() *Set {
-	return &Set{entries: s.entries, turns: s.turns, valid: map[checkedValue]bool{}}
+	return &Set{entries: s.entries, documents: s.documents, turns: s.turns, valid: map[checkedValue]bool{}}
 }
 
 // entry is a schema that is compiled at its first use. If that fails, only its own keys are rejected.
@@ -62,6 +64,8 @@ type entry struct {
 	stored []byte
 	rules  func() (*rules, error)
 	turns  *fair.Semaphore
+	// writing is full while a write to one of the schema's documents is undecided.
+	writing chan struct{}
 }
 
 // Read returns the schemas in r. Keys are matched in full, without regard to a token's root.
@@ -74,7 +78,8 @@ func (c *Cache) Read(r command.SettingsReader) (*Set, error) {
 		if e == nil || e.ModifyIndex != s.ModifyRevision || !bytes.Equal(e.stored, s.Value) {
 			e = newEntry(s)
 		}
-		set.entries, byName[e.SettingName()] = append(set.entries, e), e
+		set.add(e)
+		byName[e.SettingName()] = e
 		return true
 	})
 	if err != nil {
@@ -96,7 +101,7 @@ func (c *Cache) Compile(s command.Schema) (*Set, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	set := c.newSet()
-	set.entries = []*entry{{Schema: s, rules: func() (*rules, error) { return r, nil }, turns: fair.NewSemaphore(turnsPerSchema, spareTurns)}}
+	set.add(&entry{Schema: s, rules: func() (*rules, error) { return r, nil }, turns: fair.NewSemaphore(turnsPerSchema, spareTurns)})
 	return set, nil
 }
 
@@ -108,8 +113,15 @@ func (c *Cache) newSet() *Set {
 	return &Set{turns: c.turns}
 }
 
+func (s *Set) add(e *entry) {
+	s.entries = append(s.entries, e)
+	if e.Format == DocumentFormat {
+		s.documents = append(s.documents, e)
+	}
+}
+
 func newEntry(s command.Setting) *entry {
-	e := &entry{stored: bytes.Clone(s.Value), turns: fair.NewSemaphore(turnsPerSchema, spareTurns)}
+	e := &entry{stored: bytes.Clone(s.Value), turns: fair.NewSemaphore(turnsPerSchema, spareTurns), writing: make(chan struct{}, 1)}
 	e.Match, e.Prefix, _ = strings.Cut(strings.Clone(s.Name[len(command.SettingsOfSchemas):]), "/")
 	e.ModifyIndex = s.ModifyRevision
 	err := json.Unmarshal(e.stored, &e.SchemaRules)
@@ -174,10 +186,12 @@ func (s *Set) Covers(key string) bool {
 
 // MayCover reports whether a schema may apply to some key under prefix.
 func (s *Set) MayCover(prefix string) bool {
-	return slices.ContainsFunc(s.entries, func(e *entry) bool {
-		fixed, _, _ := strings.Cut(e.Prefix, command.SitePlaceholder)
-		return strings.HasPrefix(fixed, prefix) || strings.HasPrefix(prefix, fixed)
-	})
+	return slices.ContainsFunc(s.entries, func(e *entry) bool { return e.mayCover(prefix) })
+}
+
+func (e *entry) mayCover(prefix string) bool {
+	fixed, _, _ := strings.Cut(e.Prefix, command.SitePlaceholder)
+	return strings.HasPrefix(fixed, prefix) || strings.HasPrefix(prefix, fixed)
 }
 
 // Validate returns a *command.Violation unless key and value satisfy all schemas that apply. An empty key
@@ -220,27 +234,21 @@ func (s *Set) each(ctx context.Context, key string, check func(*rules) *command.
 		if !ok {
 			continue
 		}
-		var v *command.Violation
-		err := s.inTurn(ctx, e, func() {
-			if r, err := e.rules(); err != nil {
-				v = violation("", "its schema must be set again, because this version cannot use it: %v", err)
-			} else if v = r.checkName(rest); v == nil {
-				v = check(r)
+		err := s.check(ctx, e, key, func(r *rules) *command.Violation {
+			if v := r.checkName(rest); v != nil {
+				return v
 			}
+			return check(r)
 		})
 		if err != nil {
 			return err
-		}
-		if v != nil {
-			v.Key = key
-			return v
 		}
 	}
 	return nil
 }
 
-// inTurn calls fn once the author in ctx has a turn both at the schema and in the cache.
-func (s *Set) inTurn(ctx context.Context, e *entry, fn func()) error {
+// check calls fn with the rules of e, once the author in ctx has a turn both at the schema and in the cache. A violation names key.
+func (s *Set) check(ctx context.Context, e *entry, key string, fn func(*rules) *command.Violation) error {
 	user := fair.UserOf(provenance.AuthorIn(ctx))
 	if ctx.Err() != nil || e.turns.Acquire(ctx, user, 1) != nil {
 		return errNoTurn
@@ -250,6 +258,12 @@ func (s *Set) inTurn(ctx context.Context, e *entry, fn func()) error {
 		return errNoTurn
 	}
 	defer s.turns.Release(user, 1)
-	fn()
-	return nil
+	var v *command.Violation
+	if r, err := e.rules(); err != nil {
+		v = violation("", "its schema must be set again, because this version cannot use it: %v", err)
+	} else if v = fn(r); v == nil {
+		return nil
+	}
+	v.Key = key
+	return v
 }

@@ -155,13 +155,15 @@ func (a *admission) endCommit() {
 
 // endContent releases the reservations of stageContent, after the write was applied or has failed with err.
 func (a *admission) endContent(err error) {
-	for _, hold := range [...]Hold{a.shares, a.values} {
-		if hold != nil {
-			hold.Release(err)
-		}
+	if a.shares != nil {
+		a.shares.Release(err)
+	}
+	if hold := a.values; hold != nil { // The next write to a document must see this one.
+		a.whenDecided(err, func() { hold.Release(err) })
 	}
 	if a.changesSchemas {
-		a.endSchemaChange(err)
+		gate := a.WriteGate
+		gate.whenDecided(err, func() { gate.schemaVersion.Add(1) })
 	}
 	a.shares, a.values, a.changesSchemas = nil, nil, false
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/fair"
+	"github.com/holdfast-db/holdfast/node/groupcommit"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
@@ -22,7 +23,7 @@ const (
 	// largeResponse is the estimated response size, in bytes, at which a write must wait for its
 	// turn.
 	largeResponse = 1 << 20
-	// A deploy must wait for its turn if it has largeDeploy bytes, or largeTree keys.
+	// A deploy must wait for its turn if it has largeDeploy bytes, or largeTree keys. So must a copy or a rollout of that many bytes.
 	largeDeploy = 1 << 20
 )
 
@@ -35,8 +36,7 @@ func (a *admission) awaitTurn() error {
 	if w.Restricts || w.Restore != "" {
 		return a.awaitRestrictionsTurn()
 	}
-	deploy, isDeploy := w.Command.(*command.Deploy)
-	deploysMuch := isDeploy && (len(deploy.Keys.Ops) >= largeTree || len(w.Encoded) >= largeDeploy)
+	deploysMuch := isLargeDeploy(w)
 	if w.Trees == nil && !deploysMuch {
 		return nil
 	}
@@ -65,6 +65,17 @@ func (a *admission) awaitTurn() error {
 		return errNoTurn
 	}
 	return nil
+}
+
+// isLargeDeploy reports whether w is a large deploy, or passes one on.
+func isLargeDeploy(w *groupcommit.Write) bool {
+	switch c := w.Command.(type) {
+	case *command.Deploy:
+		return len(w.Encoded) >= largeDeploy || len(c.Keys.Ops) >= largeTree
+	case *command.Txn, *command.PutMany, *command.RemoteCopy, *command.RolloutStep:
+		return len(w.Encoded) >= largeDeploy
+	}
+	return false
 }
 
 // cost estimates, from the current state, how many keys a command deletes and how large its

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// A write must satisfy the schemas that precede it in the log. Steps.Schemas validates it without holding a lock.
+// A write must satisfy the schemas that precede it in the log. Steps.Schemas validates it without stopping changes of schemas.
 // Instead, the write carries the WriteGate.schemaVersion at which it began, and is validated again if that has
 // changed by the time group commit takes it.
 
@@ -52,21 +52,21 @@ func (a *admission) awaitSchemas() error {
 
 // hasValues reports whether c has an operation to which a schema can apply.
 func hasValues(c command.Command) bool {
-	for range command.ValidatedOps(c) {
+	for range command.DocumentOps(c) {
 		return true
 	}
 	return false
 }
 
-// endSchemaChange makes the version odd again, once the change that has ended with err is decided.
-func (wg *WriteGate) endSchemaChange(err error) {
+// whenDecided calls fn once the write that has ended with err is applied, or can no longer be.
+func (wg *WriteGate) whenDecided(err error, fn func()) {
 	if !errors.Is(err, command.ErrOutcomeUnknown) {
-		wg.schemaVersion.Add(1)
+		fn()
 		return
 	}
-	go func() { // exits once the change is decided, or the node stops
+	go func() { // exits once the write is decided, or the node stops
 		if wg.group.Drain(wg.Ctx) == nil {
-			wg.schemaVersion.Add(1)
+			fn()
 		}
 	}()
 }

@@ -118,12 +118,10 @@ func (f *planFlags) run(cmd *cobra.Command, source upload.Source, effects comman
 	}
 
 	if source.IsDocument() {
-		if err := checkDocuments(cmd, c, source, plan); err != nil {
-			return err
-		}
+		warnOfValueSchemas(cmd, c, source)
 	}
 	if err := plan.CheckSize(); err != nil {
-		return problem.New("deploy to narrower prefixes, or write the keys in several revisions with holdfast kv import",
+		return problem.New("deploy to narrower prefixes, or write the keys in several revisions with holdfast kv import, which also reads a directory",
 			"nothing was changed, because %w", err)
 	}
 	if f.dryRun {

@@ -2,7 +2,6 @@ package schemacmd
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -10,8 +9,6 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/feature/schemas/docschema"
-	"github.com/holdfast-db/holdfast/feature/schemas/valueschema"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -63,7 +60,7 @@ func runCheck(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, s comman
 	return nil
 }
 
-// check collects all pages of client.Client.CheckSchema, and adds the documents.
+// check collects all pages of client.Client.CheckSchema.
 func check(ctx context.Context, c *client.Client, s command.Schema) (report, error) {
 	r := report{Violations: []command.Violation{}}
 	for after := ""; ; {
@@ -73,8 +70,7 @@ func check(ctx context.Context, c *client.Client, s command.Schema) (report, err
 		}
 		r.add(page)
 		if after = page.After; after == "" {
-			err = r.addDocuments(ctx, c, s)
-			return r, err
+			return r, nil
 		}
 	}
 }
@@ -82,32 +78,6 @@ func check(ctx context.Context, c *client.Client, s command.Schema) (report, err
 func (r *report) add(page command.SchemaCheck) {
 	r.Checked, r.Invalid, r.Partial = r.Checked+page.Checked, r.Invalid+len(page.Violations), r.Partial || page.Partial
 	r.Violations = append(r.Violations, page.Violations...)[:min(r.Invalid, maxListed)]
-}
-
-// addDocuments validates the documents of s or, if s has no rules, those of the stored schemas under its prefix.
-func (r *report) addDocuments(ctx context.Context, c *client.Client, s command.Schema) (err error) {
-	schemas := []command.Schema{s}
-	if s.Format+s.KeyPattern == "" {
-		if schemas, _, err = c.SchemasFor(ctx, s.Prefix, client.Consistent()); err != nil && !errors.Is(err, errors.ErrUnsupported) {
-			return err
-		}
-	} else if r.Partial {
-		return nil
-	}
-	for _, s := range schemas {
-		switch {
-		case s.Format != valueschema.DocumentFormat:
-		case s.JSONSchema == nil:
-			r.Partial = true
-		default:
-			page, err := docschema.CheckStored(ctx, c, s)
-			if err != nil {
-				return err
-			}
-			r.add(page)
-		}
-	}
-	return nil
 }
 
 func (r *report) print(cmd *cobra.Command, conn *cliutil.Conn, heading string) error {

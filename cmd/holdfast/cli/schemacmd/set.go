@@ -32,13 +32,13 @@ that cover it. Existing keys stay, and the command lists the invalid ones. With
 --dry-run, it fails if there are any.
 
 With --format document, the JSON Schema describes all keys under PREFIX together.
-Only holdfast kv load and holdfast schema check apply such a schema.`,
+Every write or delete there must leave a valid document, or none.`,
 		Example: `  holdfast schema set config/ --format json --json-schema config.schema.json
   holdfast schema set 'shops/{site}/app/' --match '*.yaml' --format yaml`,
 	}
 
 	addMatch(cmd)
-	cmd.Flags().String("format", "", "format of the values: json, yaml, toml or int; or document, for the keys of kv load as a whole")
+	cmd.Flags().String("format", "", "format of the values: json, yaml, toml or int; or document, for all keys together")
 	cmd.Flags().String("json-schema", "", "`file` with a JSON Schema that the values must satisfy, or - for standard input")
 	cmd.Flags().String("key-pattern", "", "regular expression that must match the whole rest of each key after PREFIX")
 	dryRun := cmd.Flags().Bool("dry-run", false, "check the existing keys without setting the schema")
