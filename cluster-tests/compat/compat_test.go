@@ -30,6 +30,7 @@ var dropped = []string{
 	"ACLCheck", "ACLCheckNone", "ACLCheckStrict", "WithACLCheck",
 	"ErrEdgeTooOld", "Edge.MayRejectSiteRoot", "Edge.Older", "EdgeReport.Older", "IgnoresACLs", "SettingProofsRequired",
 	"BytesPerHour", "ReasonUnknownMethod", "RemainsInList", "TokenNotKnownHere", "UnsupportedMethod", "UsesKeysOfSite",
+	"CopyStepBytes", "CopyStepKeys", // they have grown
 }
 
 // droppedFacts matches the routes, fields and flags that were removed on purpose since the last release.

@@ -148,7 +148,7 @@ func rearrange(c cluster) {
 // sourceChanges moves a folder that needs several steps, while another client writes to the part of
 // it that has already been moved.
 func sourceChanges(c cluster) {
-	for i := range 10 {
+	for i := range 35 {
 		c.put(fmt.Sprintf("busy/k%d", i), strings.Repeat("v", 512<<10))
 	}
 	p := c.editor().opens("keys/").clicks("Select busy/", "Move or rename…").types("New name (full path)", "quiet/")
@@ -156,7 +156,7 @@ func sourceChanges(c cluster) {
 		if (url.includes("v1/move") && JSON.parse(options.body).After) await send("../v1/kv/busy/a", { ...options, body: "late" });
 		return send(url, options);
 	})(window.fetch)`)
-	p.clicks("Move").sees("busy/ changed meanwhile", "Moved 10 keys").misses("Try again")
+	p.clicks("Move").sees("busy/ changed meanwhile", "Moved 35 keys").misses("Try again")
 	c.answers("kv/busy/?keys", `["busy/a"]`)
 }
 

@@ -216,7 +216,7 @@ func TestPairMove_WaitsWhileTargetDiskIsFull(t *testing.T) {
 		cargo, move := a.keys(""), jobTo(command.JobSend, "s", b.at(""))
 		move.Mode, move.Rate = command.ModeMove, 64<<10
 		a.begin(move)
-		a.awaitJob("s", func(j command.Job) bool { return j.Counts.Sent > 0 })
+		a.awaitJob("s", func(j command.Job) bool { return j.Counts.WireBytes > 128<<10 })
 		b.must(b.FailDisk(b.ctx, "b-n1", fault.DiskFailure{NoSpace: true}))
 		t.Log(a.awaitJob("s", in(command.JobWaiting, "")).Problem)
 		if !maps.Equal(a.keys(""), cargo) {

@@ -202,7 +202,7 @@ func errorOf[T any](_ T, _ client.Meta, err error) error { return err }
 func TestMove_ResumesALargePrefixThroughALearner(t *testing.T) {
 	t.Parallel()
 	// The first step ends at the limit on keys, and the second at the limit on bytes.
-	const small, large, largeSize = command.CopyStepKeys + 1, 20, 256 << 10
+	const small, large, largeSize = command.CopyStepKeys + 1, command.CopyStepBytes>>18 + 4, 256 << 10
 	withPair(t, withLearner, plan{}, func(t *testing.T, a, _ *side) {
 		want := map[string]string{}
 		_, err := a.kv.Import(a.ctx, func(yield func(client.Pair, error) bool) {
@@ -242,7 +242,8 @@ func TestCopy_ReportsChangesThatItsStepsHaveMissed(t *testing.T) {
 	withPair(t, withLearner, plan{}, func(t *testing.T, a, _ *side) {
 		put := func(key string) error { return errorOf(a.kv.Increment(a.ctx, key, 1)) }
 		remove := func(key string) error { return errorOf(a.kv.Move(a.ctx, key, "away/"+key, client.CopyOptions{})) }
-		value := make([]byte, command.CopyStepBytes/9) // 8 of the 10 keys fit into the first step
+		const keys = command.CopyStepBytes>>19 + 1 // all but two fit into the first step
+		value := make([]byte, 512<<10)
 		for i, tt := range []struct {
 			change     func(string) error
 			key        string
@@ -251,15 +252,15 @@ func TestCopy_ReportsChangesThatItsStepsHaveMissed(t *testing.T) {
 			{put, "-other", nil, nil},
 			{put, "/0-behind", client.ErrSourceChanged, client.ErrSourceChanged},
 			{put, "/9-ahead", client.ErrSourceChanged, nil},
-			{remove, "/9", client.ErrSourceChanged, client.ErrSourceChanged},
+			{remove, fmt.Sprint("/", keys-1), client.ErrSourceChanged, client.ErrSourceChanged},
 		} {
 			for name, want := range map[string]error{"copy": tt.copy, "move": tt.move} {
 				from, run := fmt.Sprint(name, i), a.kv.Copy
 				if name == "move" {
 					run = a.kv.Move
 				}
-				for k := range 10 {
-					a.must(errorOf(a.kv.Put(a.ctx, fmt.Sprint(from, "/", k), value)))
+				for k := range keys {
+					a.must(errorOf(a.kv.Put(a.ctx, fmt.Sprintf("%s/%02d", from, k), value)))
 				}
 				res, _, err := run(a.ctx, from+"/", "to/"+from+"/", client.CopyOptions{Recurse: true, Progress: func(r client.CopyResult) {
 					if r.Steps == 1 {

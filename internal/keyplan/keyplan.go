@@ -34,6 +34,9 @@ func Check(seen *command.Record) command.TxnOp {
 // Size is the size of a batch, or the limit of that size.
 type Size struct{ Keys, Bytes int }
 
+// Deploy is the limit of a deploy. Whatever passes keys on takes that much in one revision, so that no reader sees half of one.
+var Deploy = Size{Keys: command.MaxDeployKeys, Bytes: command.MaxDeployBytes}
+
 // Add counts one more key, which takes the given number of bytes.
 func (s *Size) Add(bytes int) { s.Keys, s.Bytes = s.Keys+1, s.Bytes+bytes }
 

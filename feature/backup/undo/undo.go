@@ -71,8 +71,8 @@ const (
 	batchBytes = 512 << 10
 )
 
-// firstBatch limits the first transaction. It has room for a deploy, so that no reader sees half of its rollback.
-var firstBatch = keyplan.Size{Keys: command.MaxDeployKeys, Bytes: command.MaxDeployBytes}
+// firstBatch limits the first transaction, so that no reader sees half of the rollback of a deploy.
+var firstBatch = keyplan.Deploy
 
 // item holds the state of one key while the undo processes it.
 type item struct {

@@ -82,7 +82,7 @@ func (r *Request) readSources(v command.View) (sources []command.Record, more bo
 	var step keyplan.Size
 	add := func(rec command.Record) bool {
 		size := len(rec.Key) + len(rec.Value)
-		if more = !step.Fits(size, keyplan.Size{Keys: command.CopyStepKeys, Bytes: command.CopyStepBytes}); !more {
+		if more = !step.Fits(size, keyplan.Deploy); !more {
 			step.Add(size)
 			rec.Key, rec.Value = strings.Clone(rec.Key), bytes.Clone(rec.Value)
 			sources = append(sources, rec)

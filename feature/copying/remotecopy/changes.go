@@ -7,12 +7,13 @@ import (
 )
 
 // Once a list of changes has reached changesBytes or changesItems, it ends at the next revision
-// boundary, so that a transaction reaches the target in one step. A revision is split only if it
-// would grow the list beyond oversize times those limits.
+// boundary, so that a deploy reaches the target in one step. A revision is split only if it
+// would grow the list beyond maxItems, or beyond deployBytes for a target with Info.Deploys and splitBytes for another.
 const (
 	changesBytes = 512 << 10
 	changesItems = 2048
-	oversize     = 8
+	splitBytes   = 4 << 20
+	deployBytes  = changesBytes + command.MaxDeployBytes
 )
 
 // ChangeQuery requests the changes after a position.
@@ -22,6 +23,8 @@ type ChangeQuery struct {
 	Wait time.Duration `json:",omitempty"`
 	// CountOnly requests only the number of changes, without the items.
 	CountOnly bool `json:",omitempty"`
+	// Deploys is the Info.Deploys of the store that receives the changes.
+	Deploys bool `json:",omitempty"`
 }
 
 // Changes is the response to a ChangeQuery: a consecutive range of a store's history.
@@ -49,11 +52,14 @@ type Changes struct {
 
 // Add appends a change, unless the list is full, and reports whether it did.
 func (c *Changes) Add(q *ChangeQuery, at command.Position, it Item) bool {
-	room := uint64(1)
-	if at.Revision == c.Reached.Revision {
-		room = oversize
+	switch {
+	case at.Revision != c.Reached.Revision:
+		c.More = c.bytes >= changesBytes || c.Count >= changesItems
+	case q.Deploys:
+		c.More = c.bytes >= deployBytes || c.Count >= maxItems
+	default:
+		c.More = c.bytes >= splitBytes || c.Count >= maxItems
 	}
-	c.More = c.bytes >= room*changesBytes || uint64(c.Count) >= room*changesItems
 	if c.More {
 		return false
 	}

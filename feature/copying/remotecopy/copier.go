@@ -26,6 +26,8 @@ type copier struct {
 	// expected cursor, which all batches share.
 	next Batch
 	size keyplan.Size
+	// whole is set while all writes so far can share one revision. It needs Info.Deploys.
+	whole bool
 
 	flight    *errgroup.Group
 	deletions deletionCheck
@@ -120,9 +122,20 @@ func (c *copier) add(ctx context.Context, it Item, seen *Item) {
 	if seen != nil && c.next.Mirror == "" {
 		it.Revision = seen.Revision
 	}
+	if c.whole && !c.size.Fits(int(it.bytes()), keyplan.Deploy) { // Small batches suit bulk data better.
+		held := c.next.Items
+		c.whole, c.next.Items, c.size = false, nil, keyplan.Size{}
+		for _, it := range held {
+			c.queue(ctx, it)
+		}
+	}
+	c.queue(ctx, it)
+}
+
+func (c *copier) queue(ctx context.Context, it Item) {
 	c.next.Items = append(c.next.Items, it)
 	c.size.Add(int(it.bytes()))
-	if c.size.Reaches(batchLimit) {
+	if !c.whole && c.size.Reaches(batchLimit) {
 		c.flush(ctx)
 	}
 }

@@ -332,7 +332,7 @@ func (m *Mirror) step(ctx context.Context) (quiet bool, err error) {
 	if !m.Switch {
 		wait = max(wait, m.fromInfo.MinWait)
 	}
-	changes, err := m.from.Changes(ctx, ChangeQuery{After: m.cursor.At, Wait: wait})
+	changes, err := m.from.Changes(ctx, ChangeQuery{After: m.cursor.At, Wait: wait, Deploys: m.toInfo.Deploys})
 	if err != nil {
 		return false, err
 	}
@@ -416,7 +416,7 @@ func (m *Mirror) resync(ctx context.Context) error {
 	m.onlyEnding = from.ephemeral && !from.lasting
 
 	m.Counter.resetComparison()
-	c := copier{from: from, to: m.recipient(), mode: command.ModeRepair, next: Batch{Mirror: m.ID, Expect: m.stored}}
+	c := copier{from: from, to: m.recipient(), mode: command.ModeRepair, whole: m.toInfo.Deploys, next: Batch{Mirror: m.ID, Expect: m.stored}}
 	rules := m.equality()
 	rules.rewriteTTLs = m.carriesTTLs()
 	if err := c.run(ctx, rules, func(ctx context.Context, d *differ) error { return d.all(ctx) }); err != nil {

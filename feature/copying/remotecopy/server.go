@@ -178,6 +178,8 @@ func (c *call) info(ctx context.Context, stale bool) (info Info, err error) {
 		info = Info{Cluster: v.Cluster().ID, Scope: c.scope, Revision: v.Revision(), MaxValue: c.MaxValue, Mirrors: mirrors, TTLs: true}
 		released, _, _ := mirrorscope.ReadReleasedMirrors(v) // only a warning depends on them
 		info.Released = slices.DeleteFunc(released, func(m mirrorscope.ReleasedMirror) bool { return !m.Overlaps(c.scope) })
+		members, membersErr := v.Members()
+		info.Deploys = command.LowestProtocol(members) > command.ProtocolDeploys // earlier nodes accept only 8 MiB
 		info.Oldest, info.Restored = v.OldestRevision(), v.Restored()
 		if member, ok := v.(memberView); ok {
 			_, began := member.LastRecovery()
@@ -194,7 +196,7 @@ func (c *call) info(ctx context.Context, stale bool) (info Info, err error) {
 		info.Schemas = schemas != nil
 		var modeErr error
 		info.ACLMode, modeErr = acl.RecordedMode(v)
-		return cmp.Or(err, schemaErr, modeErr, info.readGuarantees(v))
+		return cmp.Or(err, membersErr, schemaErr, modeErr, info.readGuarantees(v))
 	})
 	return info, err
 }

@@ -139,6 +139,8 @@ type Info struct {
 	// TTLs is true if the store reports and accepts Item.TTL. A cluster does once all of its members
 	// support command.ProtocolFleets.
 	TTLs bool `json:",omitempty"`
+	// Deploys is true if the store applies a batch of the size of a deploy in one revision.
+	Deploys bool `json:",omitempty"`
 	// Schemas is true if a schema may apply to keys in the scope.
 	Schemas bool `json:",omitempty"`
 	// ACLMode is the ACL mode of a cluster, or empty if it is unknown.

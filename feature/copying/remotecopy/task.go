@@ -156,7 +156,7 @@ func (t *Task) sendOnce(ctx context.Context, from *Snapshot, fromInfo Info, toIn
 	}
 	targets, sending := errgroup.WithContext(ctx)
 	for i, target := range t.To {
-		c := copier{from: from, mode: mode, to: recipient{Store: target, index: i, lacking: toInfo[i].lacking(), tally: t.Counter}}
+		c := copier{from: from, mode: mode, whole: toInfo[i].Deploys, to: recipient{Store: target, index: i, lacking: toInfo[i].lacking(), tally: t.Counter}}
 		targets.Go(func() error {
 			rules := equalityOfSend(&fromInfo, &toInfo[i])
 			rules.allowPermanent = t.Spec.AllowPermanent

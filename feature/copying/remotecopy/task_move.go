@@ -24,7 +24,7 @@ func (t *Task) deleteMoved(ctx context.Context, from *Snapshot, fromInfo *Info, 
 		defer s.Close()
 		targets = append(targets, s)
 	}
-	c := copier{to: recipient{Store: t.From, source: true, tally: t.Counter}}
+	c := copier{to: recipient{Store: t.From, source: true, tally: t.Counter}, whole: fromInfo.Deploys}
 	moved := map[string]bool{}
 	err := c.batching(ctx, func(ctx context.Context) error {
 		return t.eachSelected(ctx, from, func(items []Item) error {

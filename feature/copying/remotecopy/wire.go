@@ -36,9 +36,9 @@ const (
 	ContentType = "application/vnd.holdfast.transfer"
 	// MaxRequest is the maximum size of a request in bytes, not counting one value of the maximum
 	// size.
-	MaxRequest = 8 << 20
+	MaxRequest = deployBytes + 2<<20
 
-	maxItems = oversize * changesItems
+	maxItems = 16 << 10 // exceeds changesItems by more than a deploy
 )
 
 // Request is the wire form of one call of a Store or Target method. The field that is set selects

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 // Filter selects the names that take part in a transfer. A name that it skips is neither written nor
@@ -63,4 +64,14 @@ func inRepository(name string) bool {
 	return slices.ContainsFunc(strings.Split(strings.ToLower(name), "/"), func(s string) bool {
 		return s == ".git" || s == ".hg" || s == ".svn" || s == ".jj"
 	})
+}
+
+// Validate rejects invalid patterns.
+func (f Filter) Validate() error {
+	for _, pattern := range f.Exclude {
+		if _, err := path.Match(pattern, ""); err != nil || strings.Contains(pattern, "**") {
+			return problem.New("use *, ? and [a-z]; a pattern without a slash matches at any depth", "--exclude %q is not a valid pattern", pattern)
+		}
+	}
+	return nil
 }

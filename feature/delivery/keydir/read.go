@@ -18,7 +18,7 @@ import (
 const (
 	maxFileSize  = 32 << 20 // the highest limit on values that a node can have
 	maxTotalSize = 256 << 20
-	maxEntries   = 100_000
+	maxFiles     = 100_000
 )
 
 // Contents is what Read found in a directory.
@@ -31,8 +31,26 @@ type Contents struct {
 // Read returns the files under dir as keys that begin with prefix. It follows symbolic links that
 // stay within dir. It fails if any file cannot be read, so that the file's key is never pruned.
 func Read(dir, prefix string, filter Filter) (*Contents, error) {
+	var records []command.Record
+	size := 0
+	contents, err := Walk(dir, prefix, filter, func(r command.Record) error {
+		records, size = append(records, r), size+len(r.Value)
+		if len(records) > maxFiles || size > maxTotalSize {
+			return problem.New("check the path, or use holdfast kv import, which also reads a directory",
+				"%s has more than %d files or %s", dir, maxFiles, units.Bytes(maxTotalSize))
+		}
+		return nil
+	})
+	if err == nil {
+		contents.Records = records
+	}
+	return contents, err
+}
+
+// Walk is like Read, but passes each record to each instead of keeping it, and so reads a directory of any size.
+func Walk(dir, prefix string, filter Filter, each func(command.Record) error) (*Contents, error) {
 	version := volumeVersion(dir)
-	r := reader{dir: dir, prefix: prefix, filter: filter, Folders: map[string]bool{}}
+	r := reader{dir: dir, prefix: prefix, filter: filter, each: each, Folders: map[string]bool{}}
 	var err error
 	if r.top, err = filepath.Abs(filepath.Join(dir, version)); err == nil {
 		r.top, err = filepath.EvalSymlinks(r.top)
@@ -83,13 +101,12 @@ func cause(err error) error {
 
 type reader struct {
 	Contents
-	dir     string // as the user typed it
-	top     string // absolute, and without links
-	root    *os.Root
-	prefix  string
-	filter  Filter
-	entries int
-	bytes   int
+	dir    string // as the user typed it
+	top    string // absolute, and without links
+	root   *os.Root
+	prefix string
+	filter Filter
+	each   func(command.Record) error
 }
 
 // readDir reads the directory that is stored at location, and whose files get names that begin with
@@ -106,12 +123,6 @@ func (r *reader) readDir(folder, location string, parents []string) error {
 
 	r.Folders[r.prefix+folder] = true
 	for _, e := range entries {
-		r.entries++
-		if r.entries > maxEntries || r.bytes > maxTotalSize {
-			return problem.New("check the path, or use holdfast kv import for bulk data",
-				"%s has more than %d files or %s", r.dir, maxEntries, units.Bytes(maxTotalSize))
-		}
-
 		name, at := folder+e.Name(), path.Join(location, e.Name())
 		if r.filter.Skips(name) {
 			r.Skipped = append(r.Skipped, name)
@@ -167,9 +178,7 @@ func (r *reader) readFile(name, location string) error {
 	if err != nil {
 		return problem.File(filepath.Join(r.dir, name), err)
 	}
-	r.bytes += len(value)
-	r.Records = append(r.Records, command.Record{Key: r.prefix + name, Value: value})
-	return nil
+	return r.each(command.Record{Key: r.prefix + name, Value: value})
 }
 
 // listDir returns the entries of a directory, sorted by name. Unlike Root.FS, it accepts names that

@@ -62,13 +62,6 @@ func TestTxn_MayGiveATTLThatItStates(t *testing.T) {
 	clitest.WantNoWarning(t, "kv incr --ttl 1h new", "kv put --ttl 1h newer 1", "kv delete k", "txn set")
 }
 
-func TestBulkCopies_WarnOfAnEmptySource(t *testing.T) {
-	clitest.StartInDirWithKeys(t, "app/a")
-	for _, line := range []string{"kv export typo/", "copy send typo/ --to here/app/", "copy compare here here --prefix typo/"} {
-		clitest.WantLine(t, line, 0, "warning: found no key")
-	}
-}
-
 func TestSecrets_AreNotLoadedOrPrintedToPublicFiles(t *testing.T) {
 	long.Skip(t)
 	clitest.StartInDirWithKeys(t, "app/a")

@@ -228,7 +228,9 @@ func TestStart_RejectsMistakes(t *testing.T) {
 		"incomplete":          func(f *fleet, s *sp) { f.complete("all", "b=1 c/a=1", "s*"); s.From = "release/c/" },
 		"delete most":         func(f *fleet, s *sp) { f.complete("all", "a=1", "s*"); f.put("other/", "b=2"); s.From = "other/" },
 		"has a TTL":           func(f *fleet, _ *sp) { f.commit(&command.Put{Key: "release/b", TTL: time.Hour}) },
-		"limit of a version":  func(f *fleet, _ *sp) { f.commit(&command.Put{Key: "release/b", Value: make([]byte, maxVersionBytes)}) },
+		"limit of a deploy": func(f *fleet, _ *sp) {
+			f.commit(&command.Put{Key: "release/b", Value: make([]byte, command.MaxDeployBytes)})
+		},
 		"a mirror writes": func(f *fleet, _ *sp) {
 			f.commit(&command.MirrorSet{Mirror: command.Mirror{ID: "m", Scope: command.Scope{Prefix: "shops/s2/"}}})
 		},

@@ -12,19 +12,13 @@ import (
 	"github.com/holdfast-db/holdfast/internal/keyplan"
 )
 
-// A version, and the keys that it replaces at one site, must fit into one command.
-const (
-	maxVersionKeys  = 4096
-	maxVersionBytes = 2 << 20
-)
-
 // version holds the keys under a prefix, by their names without that prefix.
 type version map[string]*command.Record
 
-// readVersion returns the keys under prefix. Their values are valid until v is closed.
+// readVersion returns the keys under prefix, which must fit into a deploy. Their values are valid until v is closed.
 func readVersion(v command.View, prefix string) (version, error) {
 	keys, bytes := version{}, 0
-	fits := func() bool { return len(keys) <= maxVersionKeys && bytes <= maxVersionBytes }
+	fits := func() bool { return len(keys) <= command.MaxDeployKeys && bytes <= command.MaxDeployBytes }
 	err := v.Scan(prefix, "", func(rec command.Record) bool {
 		rec.Key = strings.Clone(rec.Key)
 		keys[rec.Key[len(prefix):]] = &rec
@@ -32,7 +26,8 @@ func readVersion(v command.View, prefix string) (version, error) {
 		return fits()
 	})
 	if err == nil && !fits() {
-		err = obstaclef("%q has more than %d keys or %d MiB, which is the limit of a version", prefix, maxVersionKeys, maxVersionBytes>>20)
+		err = obstaclef("%q has more than %d keys or %d MiB, which is the limit of a deploy",
+			prefix, command.MaxDeployKeys, command.MaxDeployBytes>>20)
 	}
 	return keys, err
 }

@@ -107,21 +107,15 @@ func (d *round) give(r *record, site string) (*step, error) {
 	return st, err
 }
 
-// validate checks the values of ops against the schemas. The leader's gate would do that anew for each site.
+// validate checks the result of ops against the schemas. The leader's gate would check the values anew for each site.
 func (s *state) validate(ops []command.TxnOp) error {
-	for _, op := range ops {
-		if !op.Verb.Puts() {
-			continue
-		}
-		// The wait for a turn needs no deadline, because each validation is bounded.
-		err := s.schemas.Validate(context.Background(), op.Key, op.Value)
-		if v, ok := errors.AsType[*command.Violation](err); ok {
-			return v.Unwrap()
-		} else if err != nil {
-			return err
-		}
+	write := &command.Txn{Ops: ops}
+	documents, err := s.schemas.DocumentsAfter(s.view, write)
+	if err != nil {
+		return err
 	}
-	return nil
+	// The wait for a turn needs no deadline, because each validation is bounded.
+	return s.schemas.ValidateWrite(context.Background(), write, documents)
 }
 
 // ownKeys returns the names of the keys in have that want would change, and whose contents no rollout has written.
@@ -185,7 +179,7 @@ func (s *state) restore(r *record, site string) (*step, error) {
 	if err := s.view.Scan(prefix, "", func(k command.Record) bool {
 		name := strings.Clone(k.Key[len(prefix):])
 		if given[name] == nil && previous[name] == nil {
-			if added++; added > maxVersionKeys {
+			if added++; added > command.MaxDeployKeys {
 				kept.add(prefix + name)
 				return true
 			}

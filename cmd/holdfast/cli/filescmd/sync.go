@@ -3,9 +3,6 @@
 package filescmd
 
 import (
-	"path"
-	"strings"
-
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
@@ -55,9 +52,8 @@ fails if PREFIX has changed since the --dry-run that printed the revision.`,
 }
 
 func addFilterFlags(cmd *cobra.Command, f *keydir.Filter) {
-	cmd.Flags().BoolVar(&f.Hidden, "hidden", false, "include names that begin with a dot, except .git")
+	cliutil.AddFilterFlags(cmd, f)
 	cmd.Flags().Bool("allow-unmatched", false, "accept an --exclude pattern that looks like a list, or like a path with the wrong root")
-	cmd.Flags().StringArrayVar(&f.Exclude, "exclude", nil, "`pattern` of names that are neither written nor deleted, such as '*.md'; can be repeated")
 }
 
 // checkDirectory rejects an empty path, which would mean the working directory, and invalid patterns.
@@ -65,10 +61,5 @@ func checkDirectory(dir string, f keydir.Filter) error {
 	if dir == "" {
 		return problem.New("name a directory, or . for the working directory", "the name of the directory is empty")
 	}
-	for _, pattern := range f.Exclude {
-		if _, err := path.Match(pattern, ""); err != nil || strings.Contains(pattern, "**") {
-			return problem.New("use *, ? and [a-z]; a pattern without a slash matches at any depth", "--exclude %q is not a valid pattern", pattern)
-		}
-	}
-	return nil
+	return f.Validate()
 }

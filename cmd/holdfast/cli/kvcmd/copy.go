@@ -28,7 +28,7 @@ its name. Use / as TO for the top level. Target keys get the value, the
 flags and the TTL of their source, and the TTL starts again. No key with
 different contents is replaced, unless you give --overwrite.
 
-Up to 10,000 keys and 4 MiB are handled in one atomic step. A larger prefix
+Up to 12,000 keys and 17 MiB are handled in one atomic step. A larger prefix
 takes several steps, which readers see one at a time. Stop all writes to the
 source first, because the command handles each key only once. It fails at the
 end if it finds that the source has changed.

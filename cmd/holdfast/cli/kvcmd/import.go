@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/review"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/undohint"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/feature/delivery/keydir"
 	"github.com/holdfast-db/holdfast/feature/delivery/keyfile"
 	"github.com/holdfast-db/holdfast/feature/delivery/kvexport"
 	"github.com/holdfast-db/holdfast/feature/delivery/origin"
@@ -39,13 +40,14 @@ func newKVImport() *cobra.Command {
 		conn       cliutil.Conn
 		waits      consistency.WaitFlags
 		prefix     string
+		filter     keydir.Filter
 		allowEmpty bool
 		timeout    time.Duration
 		batch      cliutil.ByteSize = client.DefaultBatchBytes
 	)
 	cmd := &cobra.Command{
-		Use:   "import [FILE]",
-		Short: "Import keys from a JSON export",
+		Use:   "import [FILE | DIR]",
+		Short: "Import keys from a JSON export or a directory",
 		Long: `Import keys from FILE, or from standard input if FILE is "-" or omitted. The
 input is a JSON array, as written by "holdfast kv export" or "consul kv export",
 or one JSON object per line:
@@ -64,10 +66,14 @@ Running the command again is a new import, which writes all records.
 A record that is marked as ephemeral is left out, because its key ends with a
 session.
 
+Each file under DIR becomes a key under --prefix, as with "holdfast kv sync". The
+directory may have any size, but its keys are written in several revisions.
+
 --prefix is added in front of each full key. To replace a prefix instead, use
 "holdfast copy send OLD/ --file FILE --to here/NEW/".`,
 		Example: `  holdfast kv import app.json
-  consul kv export app/ | holdfast kv import`,
+  consul kv export app/ | holdfast kv import
+  holdfast kv import --prefix images/ ./images`,
 		Args: cliutil.Args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if timeout <= 0 {
@@ -85,7 +91,8 @@ session.
 			}
 
 			path := cmp.Or(strings.TrimPrefix(strings.Join(args, ""), "@"), "-")
-			in, err := cliutil.OpenSource(cmd, path)
+			var ofFiles command.Plan
+			in, err := openImport(cmd, path, prefix, filter, &ofFiles)
 			if err != nil {
 				return err
 			}
@@ -95,9 +102,6 @@ session.
 				return err
 			}
 
-			if err := in.Spool(cmd); err != nil {
-				return err
-			}
 			check := newImportCheck(cmd, c, in.File(), prefix)
 			plan, err := check.plan(timeout)
 			if err != nil {
@@ -107,6 +111,10 @@ session.
 				}
 				return refused
 			}
+			if check.isEmpty() && !allowEmpty { // A mistyped prefix, or a command that has failed, leaves the same input.
+				return problem.New("check where it comes from, or add --allow-empty", "nothing was imported, because the input has no records")
+			}
+			plan.Merge(ofFiles)
 			ctx, err := review.Confirm(cmd, plan, "")
 			if err != nil {
 				return err
@@ -164,9 +172,6 @@ session.
 			if err := waits.Check(done.Awaited, done.Index); err != nil && done.Records > 0 {
 				return err
 			}
-			if done.Records == 0 && !allowEmpty && !check.isArray() { // A command that has failed leaves the same input.
-				return problem.New("check the command that produced it, or add --allow-empty", "nothing was imported, because the input has no records")
-			}
 
 			report := importReport{
 				Records: done.Records - done.Ephemeral,
@@ -189,7 +194,8 @@ session.
 	conn.AddReason(cmd)
 	waits.Add(cmd)
 	cmd.Flags().StringVar(&prefix, "prefix", "", "prefix to add to every key")
-	cmd.Flags().BoolVar(&allowEmpty, "allow-empty", false, "accept an input that is completely empty")
+	cmd.Flags().BoolVar(&allowEmpty, "allow-empty", false, "accept an input that has no records")
+	cliutil.AddFilterFlags(cmd, &filter)
 	cmd.Flags().Bool("dry-run", false, dryRunHelp)
 	review.AddFlags(cmd)
 	cmd.Flags().DurationVar(&timeout, "timeout", client.DefaultImportPatience, "maximum time to retry without progress")

@@ -18,7 +18,6 @@ import (
 	"github.com/holdfast-db/holdfast/feature/delivery/kvexport"
 	"github.com/holdfast-db/holdfast/feature/delivery/origin"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
-	"github.com/holdfast-db/holdfast/internal/util/sniff"
 )
 
 // importCheck examines the input of kv import before anything is written.
@@ -39,11 +38,12 @@ func newImportCheck(cmd *cobra.Command, c *client.Client, file *os.File, prefix 
 
 func (k importCheck) contents() io.Reader { return io.NewSectionReader(k.file, 0, math.MaxInt64) }
 
-// isArray reports whether the input is a JSON array, which shows its own end even if it has no records.
-func (k importCheck) isArray() bool {
-	text, _ := sniff.DecodeText(k.contents())
-	isArray, _ := kvexport.BeginsArray(text)
-	return isArray
+// isEmpty reports whether the input has no records.
+func (k importCheck) isEmpty() bool {
+	for range kvexport.ParsePairs(k.contents()) {
+		return false
+	}
+	return true
 }
 
 // plan validates the input and returns its effects. Like the import, it outlasts an outage that is shorter than timeout.
