@@ -6,10 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"os/signal"
 	"path"
-	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -19,14 +17,12 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/consistency"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/display"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/follow"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/proctree"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
-	"github.com/holdfast-db/holdfast/internal/util/termsafe"
 )
 
 // lockKillAfter is how long the child command has to exit after the lock is lost, before it is
@@ -57,8 +53,9 @@ Ctrl-C has already reached them. Any that remain get SIGKILL 5 seconds after the
 lock is lost or COMMAND exits, or on a second signal. After the loss of the lock,
 a shorter --lock-delay shortens that time.
 
-If COMMAND exits and leaves processes running, they are stopped in the same way
-before the lock is released. If COMMAND starts a daemon that needs no lock, use
+A process that has detached into its own session is a daemon, and stays. If
+COMMAND exits and leaves other processes running, they are stopped in the same
+way before the lock is released, which is a failure. If they need no lock, use
 --leave-running.
 
 A job that stays suspended (Ctrl-Z) for two thirds of --ttl, or for --lock-delay
@@ -101,7 +98,8 @@ succeeded but the cluster was unavailable for the release; 1 on other failures.`
 				return err
 			}
 			defer c.Close()
-			defer trapSignals(cmd)()
+			var stopper stopper
+			defer trapSignals(cmd, stopper.kill)()
 
 			if err := checkPermanent(cmd, c, args[0]); err != nil {
 				return cliutil.WithStatus(1, err)
@@ -124,7 +122,7 @@ succeeded but the cluster was unavailable for the release; 1 on other failures.`
 				return cliutil.WithStatus(1, fmt.Errorf("the command was not started: %w", err))
 			}
 			return runLocked(cmd, l, job{
-				line: args[1:], env: lockEnvironment(c, address), leaveRunning: leave,
+				line: args[1:], env: lockEnvironment(c, address), leaveRunning: leave, stopper: &stopper,
 				suspension: maxSuspension(opts.TTL, delay), lostGrace: min(delay, lockKillAfter),
 			})
 		},
@@ -135,7 +133,7 @@ succeeded but the cluster was unavailable for the release; 1 on other failures.`
 	cmd.Flags().DurationVar(&opts.TTL, "ttl", 15*time.Second, "session TTL: the minimum time that the lock stays held if this process dies")
 	cmd.Flags().DurationVar(&delay, "lock-delay", 15*time.Second, "time during which a lost lock cannot be acquired again")
 	cmd.Flags().BoolVar(&opts.Try, "try", false, "exit instead of waiting if the lock is held")
-	cmd.Flags().BoolVar(&leave, "leave-running", false, "let the processes that COMMAND leaves running, such as a daemon, continue without the lock")
+	cmd.Flags().BoolVar(&leave, "leave-running", false, "let the background jobs that COMMAND leaves running continue without the lock")
 	return cmd
 }
 
@@ -162,9 +160,9 @@ func whyUnavailable(ctx context.Context, c *client.Client, key string) string {
 }
 
 // trapSignals catches the signals that would otherwise terminate this process and leave the child
-// command running without the lock. The first signal cancels cmd's context, the second kills all
-// descendants, and a third has its default effect. The caller must call stop.
-func trapSignals(cmd *cobra.Command) (stop func()) {
+// command running without the lock. The first signal cancels cmd's context, the second calls
+// kill, and a third has its default effect. The caller must call stop.
+func trapSignals(cmd *cobra.Command, kill func()) (stop func()) {
 	proctree.Inherited() // A signal may arrive before the command is started.
 	ctx, end := context.WithCancel(cmd.Context())
 	cmd.SetContext(ctx)
@@ -172,7 +170,7 @@ func trapSignals(cmd *cobra.Command) (stop func()) {
 	signal.Notify(signals, cliutil.StopSignals(syscall.SIGQUIT, syscall.SIGALRM, syscall.SIGUSR1, syscall.SIGUSR2)...)
 	go func() {
 		if awaitSecondSignal(signals, done, end) {
-			proctree.Kill()
+			kill()
 			signal.Stop(signals)
 		}
 	}()
@@ -208,113 +206,6 @@ func awaitSecondSignal(signals <-chan os.Signal, done <-chan struct{}, first fun
 // of renewals, or may have a new holder because the session was destroyed.
 func maxSuspension(ttl, lockDelay time.Duration) time.Duration {
 	return min(ttl*2/3, max(lockDelay, time.Second))
-}
-
-// awaitLeftovers gives the processes that the named command has left running time to exit, and warns if they do not.
-func awaitLeftovers(cmd *cobra.Command, name string) {
-	left := proctree.Descendants()
-	for end := time.Now().Add(leftoverGrace); len(left) > 0 && time.Now().Before(end); left = proctree.Descendants() {
-		time.Sleep(10 * time.Millisecond)
-	}
-	if len(left) == 0 {
-		return
-	}
-	cliutil.Warnf(cmd, "%s has left processes running, such as pid %d; stopping them before the lock is released; "+
-		"make the command wait for them, or use --leave-running if they need no lock", name, left[0])
-}
-
-// job describes the child command.
-type job struct {
-	line         []string
-	env          []string      // further variables
-	suspension   time.Duration // how long it may stay suspended
-	lostGrace    time.Duration // how long it may run after the lock is lost
-	leaveRunning bool
-}
-
-// runLocked runs a child command while holding l, and then releases l.
-func runLocked(cmd *cobra.Command, l *client.Lock, j job) error {
-	line := j.line
-	child := exec.CommandContext(l.Context(), line[0], line[1:]...)
-	// The child is the user's own program, and may use the terminal.
-	child.Stdin, child.Stdout, child.Stderr = cmd.InOrStdin(), termsafe.Unwrap(cmd.OutOrStdout()), termsafe.Unwrap(cmd.ErrOrStderr())
-	session := "HOLDFAST_LOCK_SESSION=" + l.Session
-	child.Env = append(os.Environ(), "HOLDFAST_LOCK_KEY="+l.Key, session, fmt.Sprint(consistency.FenceVariable+"=", l.Fence))
-	child.Env = append(child.Env, j.env...)
-
-	proctree.Track()
-	relay := proctree.StartRelay()
-	defer relay.Close()
-	// Signal all descendants, not just the child. Otherwise the processes that a script started
-	// would keep running alongside the next lock holder.
-	child.Cancel = func() error { relay.Terminate(); return nil }
-	child.WaitDelay = lockKillAfter
-	// If this process is killed, the child must not keep running after the lock has expired.
-	child.SysProcAttr = proctree.KilledWithParent()
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
-
-	dog := proctree.StartWatchdog(session, cmd.ErrOrStderr())
-	endLimit := proctree.LimitSuspension(j.suspension)
-
-	err := child.Start()
-	if err == nil {
-		dog.Watch(child.Process.Pid)
-		stop := context.AfterFunc(cmd.Context(), func() { relay.AskToStop(lockKillAfter) })
-		endGrace := killWhenLost(l, j.lostGrace)
-		err = child.Wait()
-		stopsLeftovers := !j.leaveRunning || child.ProcessState.ExitCode() < 0
-		if stopsLeftovers && cmd.Context().Err() == nil && l.Context().Err() == nil {
-			awaitLeftovers(cmd, line[0])
-		}
-		if !stop() || l.Context().Err() != nil || stopsLeftovers {
-			relay.AskToStop(lockKillAfter)
-			proctree.Await(lockKillAfter)
-		}
-		endGrace()
-	}
-
-	killed := endLimit()
-	if killed {
-		proctree.Await(0)
-	}
-	dog.Stop()
-	uerr := unlock(cmd, l)
-
-	var ended *exec.ExitError
-	switch {
-	case killed:
-		return cliutil.WithStatus(cliutil.ExitLockLost, problem.New("check the command's results, and run it again",
-			"%s was killed, because it was suspended for %v and the lock on %s could not be kept", line[0], j.suspension.Round(time.Second/10), l.Key))
-	case errors.Is(uerr, client.ErrLockLost):
-		why := strings.TrimPrefix(uerr.Error(), client.ErrLockLost.Error())
-		return cliutil.WithStatus(cliutil.ExitLockLost, problem.New("another holder may have run at the same time, so check the command's results",
-			"the lock on %s was lost while the command was running%s", l.Key, why))
-	case errors.As(err, &ended):
-		status := ended.ExitCode()
-		if s, ok := ended.Sys().(syscall.WaitStatus); ok {
-			status = proctree.ShellStatus(s)
-		}
-		return cliutil.WithStatus(status, problem.New("see its output", "%s exited with status %d", line[0], status))
-	case errors.Is(err, os.ErrNotExist), errors.Is(err, exec.ErrNotFound):
-		return problem.New("check the name of the command", "cannot run the command: %s was not found", line[0])
-	case err != nil:
-		return problem.New("check the name of the command", "cannot run the command: %w", err)
-	case uerr != nil:
-		return fmt.Errorf("the command finished, but the lock could not be released and will expire instead: %w", uerr)
-	}
-	return nil
-}
-
-// killWhenLost kills all descendants when l has been lost for the given time, unless end is called first.
-func killWhenLost(l *client.Lock, grace time.Duration) (end func()) {
-	ctx, end := context.WithCancel(context.Background())
-	context.AfterFunc(l.Context(), func() {
-		if retry.Sleep(ctx, grace) && ctx.Err() == nil {
-			proctree.Kill()
-		}
-	})
-	return end
 }
 
 // unlock releases l, even if the command has been interrupted.

@@ -25,7 +25,7 @@ func init() { clitest.Subprocesses[quitsWithWork] = quitWithWork }
 func quitWithWork(string) error {
 	cmd := &cobra.Command{}
 	cmd.SetContext(context.Background())
-	defer trapSignals(cmd)()
+	defer trapSignals(cmd, new(stopper).kill)()
 	work := exec.Command("sh", "-c", "trap '' TERM; sleep 60 & wait")
 	if err := work.Start(); err != nil {
 		return err

@@ -14,3 +14,13 @@ func DescendantsOf(pid int) (pids []int) {
 	}
 	return pids
 }
+
+// ParentOf returns the ID of the parent of a running process, or 0.
+func ParentOf(pid int) int {
+	for _, p := range processes() {
+		if p.pid == pid {
+			return p.parent
+		}
+	}
+	return 0
+}

@@ -27,6 +27,7 @@ func stopHelper(cmd *exec.Cmd) {
 // process describes a running process. started tells it apart from a later one with the same ID.
 type process struct {
 	pid, parent int
+	session     int // set only on Linux
 	started     string
 	stopped     bool // by a signal; set only on Linux
 }
@@ -39,6 +40,37 @@ func (p process) in(list []process) bool {
 // replaces itself with this program leaves it children, such as a logger, which must not be stopped.
 var Inherited = sync.OnceValue(func() []process { return descendantsExcept(nil) })
 
+// daemons holds the processes that SpareDaemons has found.
+var daemons struct {
+	sync.Mutex
+	list []process
+}
+
+// isDaemon reports whether p has detached from the command with the given ID: it has a session of its own, and no process of the
+// command waits for it, as su and sudo do. The process adopter, which is in the given session, adopts the command's orphans.
+func (p process) isDaemon(command, adopter, session int) bool {
+	hasOwnSession := p.session != session && p.session != command // The command itself may lead a session too.
+	return hasOwnSession && (p.parent == adopter || isBackgroundJob(p.pid))
+}
+
+// SpareDaemons excludes the processes that have detached from a command so far, and their descendants, from Descendants.
+// Call it before the command is stopped, because that makes orphans of its other processes too.
+func SpareDaemons(command int) {
+	daemons.Lock()
+	defer daemons.Unlock()
+	for _, p := range descendantsExcept(slices.Concat(Inherited(), daemons.list)) {
+		if p.isDaemon(command, os.Getpid(), sessionOf(0)) {
+			daemons.list = append(daemons.list, p)
+		}
+	}
+}
+
+func spared() []process {
+	daemons.Lock()
+	defer daemons.Unlock()
+	return slices.Concat(Inherited(), daemons.list)
+}
+
 // Track must be called before a command is started, so that Descendants finds the command's
 // processes and no others.
 func Track() {
@@ -48,7 +80,7 @@ func Track() {
 
 // Descendants returns the IDs of the children that this process has started, their children, and so on.
 func Descendants() (pids []int) {
-	for _, p := range descendantsExcept(Inherited()) {
+	for _, p := range descendantsExcept(spared()) {
 		pids = append(pids, p.pid)
 	}
 	return pids
@@ -95,7 +127,7 @@ func Await(timeout time.Duration) {
 			Kill()
 		}
 	}
-	reap()
+	reap(0)
 }
 
 // ReapOrphans collects each child that exits, until stop is called, if this is the first process of a container, which
@@ -104,13 +136,18 @@ func ReapOrphans() (stop func()) {
 	if os.Getpid() != 1 {
 		return func() {}
 	}
+	return ReapExcept(0)
+}
+
+// ReapExcept collects each child that exits, other than the one with the given ID, until stop is called.
+func ReapExcept(pid int) (stop func()) {
 	exits := make(chan os.Signal, 1)
 	signal.Notify(exits, syscall.SIGCHLD)
 	var reaper sync.WaitGroup
 	reaper.Go(func() {
-		reap()
+		reap(pid)
 		for range exits {
-			reap()
+			reap(pid)
 		}
 	})
 	return func() {

@@ -91,9 +91,20 @@ func TestRelay_AsksEachProcessToStopOnce(t *testing.T) {
 			}
 			c.stop(p)
 			checks = append(checks, func() {
+				want := c.want
+				if wrapper == "lock" { // It leaves the daemon alone, which would keep the output open.
+					clitest.Eventually(t, "the lock has ended", func() bool { return !proctree.IsRunning(p.Cmd.Process.Pid) })
+					if syscall.Kill(-pids[2], syscall.SIGKILL) != nil {
+						t.Errorf("%s has stopped the daemon", c.name)
+					}
+					pids = pids[:2]
+					if c.name != "systemd" {
+						want = strings.TrimPrefix(want, "daemon:TERM ")
+					}
+				}
 				_ = p.Cmd.Wait()
-				if got := reportedSignals(p); got != c.want || slices.ContainsFunc(pids, proctree.IsRunning) {
-					t.Errorf("%s, %s: got %q, want %q and no process left", wrapper, c.name, got, c.want)
+				if got := reportedSignals(p); got != want || slices.ContainsFunc(pids, proctree.IsRunning) {
+					t.Errorf("%s, %s: got %q, want %q and no process left", wrapper, c.name, got, want)
 				}
 			})
 		}

@@ -22,8 +22,8 @@ type sigevent struct {
 
 // LimitSuspension kills all descendants if they are stopped together with this process for the given time.
 // If only this process is stopped, it just continues. The caller must call end, which reports whether
-// the descendants were killed.
-func LimitSuspension(limit time.Duration) (end func() (killed bool)) {
+// the descendants were killed. It calls kill to kill them.
+func LimitSuspension(limit time.Duration, kill func()) (end func() (killed bool)) {
 	var timer int32
 	event := sigevent{signo: int32(unix.SIGCONT), notify: 0}
 	if _, _, errno := unix.Syscall(unix.SYS_TIMER_CREATE, unix.CLOCK_MONOTONIC, uintptr(unsafe.Pointer(&event)), uintptr(unsafe.Pointer(&timer))); errno != 0 {
@@ -46,9 +46,9 @@ func LimitSuspension(limit time.Duration) (end func() (killed bool)) {
 			}
 			previous := last
 			last = postpone()
-			if time.Since(previous) >= limit && slices.ContainsFunc(descendantsExcept(Inherited()), func(p process) bool { return p.stopped }) {
+			if time.Since(previous) >= limit && slices.ContainsFunc(descendantsExcept(spared()), func(p process) bool { return p.stopped }) {
 				killed = true
-				Kill()
+				kill()
 			}
 		}
 	})

@@ -19,7 +19,7 @@ const suspendsJob = "TEST_SUSPENDS_JOB"
 func init() {
 	clitest.Subprocesses[suspendsJob] = func(signal string) error {
 		proctree.Track()
-		end := proctree.LimitSuspension(200 * time.Millisecond)
+		end := proctree.LimitSuspension(200*time.Millisecond, proctree.Kill)
 		if err := exec.Command("sh", "-c", "kill -"+signal+" 0").Run(); !end() || err == nil {
 			return fmt.Errorf("the child was not killed: %v", err)
 		}

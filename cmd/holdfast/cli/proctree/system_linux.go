@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+	"unsafe"
 
 	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
@@ -46,14 +47,31 @@ func isBackgroundJob(pid int) bool {
 // this one, which hold the ACL token.
 func HideMemory() { _ = unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0) }
 
-// reap collects the orphans that have exited, which would otherwise stay zombies until this process
-// exits. The caller must not be waiting for any other child.
-func reap() {
+// exitInfo is the beginning of the kernel's siginfo_t for SIGCHLD, whose ID unix.Siginfo does not export.
+type exitInfo struct {
+	_   [3]int32
+	_   [0]uintptr
+	pid int32
+}
+
+// reap collects the orphans that have exited, which would otherwise stay zombies until this process exits. It stops
+// at the child awaited, whose status the caller needs.
+func reap(awaited int) {
 	for {
-		if pid, err := unix.Wait4(-1, nil, unix.WNOHANG, nil); pid <= 0 || err != nil {
+		var info unix.Siginfo
+		err := unix.Waitid(unix.P_ALL, 0, &info, unix.WEXITED|unix.WNOHANG|unix.WNOWAIT, nil)
+		pid := int((*exitInfo)(unsafe.Pointer(&info)).pid)
+		if err != nil || pid == 0 || pid == awaited {
 			return
 		}
+		_, _ = unix.Wait4(pid, nil, unix.WNOHANG, nil) // Another goroutine may have collected it.
 	}
+}
+
+// sessionOf returns the ID of the session of a process, where 0 stands for this one.
+func sessionOf(pid int) int {
+	session, _ := unix.Getsid(pid)
+	return session
 }
 
 // processes lists all processes of the system except zombies.
@@ -61,7 +79,7 @@ func processes() (all []process) {
 	listed, _ := procfs.AllProcs()
 	for _, p := range listed {
 		if stat, err := p.Stat(); err == nil && stat.State != "Z" { // Stat fails if the process has exited.
-			all = append(all, process{p.PID, stat.PPID, strconv.FormatUint(stat.Starttime, 10), stat.State == "T"})
+			all = append(all, process{p.PID, stat.PPID, stat.Session, strconv.FormatUint(stat.Starttime, 10), stat.State == "T"})
 		}
 	}
 	return all

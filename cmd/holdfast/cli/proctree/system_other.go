@@ -26,10 +26,12 @@ func isBackgroundJob(int) bool { return false }
 // HideMemory does nothing on this platform.
 func HideMemory() {}
 
-func reap() {}
+func reap(int) {}
+
+func sessionOf(int) int { return 0 }
 
 // LimitSuspension prevents suspension instead, because this platform has no suitable timer.
-func LimitSuspension(time.Duration) (end func() (killed bool)) { return preventSuspension() }
+func LimitSuspension(time.Duration, func()) (end func() (killed bool)) { return preventSuspension() }
 
 // processes lists all processes of the system except zombies.
 func processes() (all []process) {

@@ -1,11 +1,13 @@
 package proctree
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"os"
 	"os/exec"
 	"os/signal"
+	"slices"
 	"syscall"
 	"time"
 )
@@ -20,7 +22,7 @@ const (
 	minWatchdogPause, maxWatchdogPause = 250 * time.Millisecond, 5 * time.Second
 )
 
-// Watchdog is a process that kills the processes of a command if this process dies. They share their process
+// Watchdog is a process that kills the processes of a command, but not its daemons, if this process dies. They share their process
 // group with the caller, so that they can use the terminal, and must therefore be found one by one.
 type Watchdog struct {
 	cmd   *exec.Cmd
@@ -104,9 +106,16 @@ func RunWatchdog() int {
 		return 1 // The parent has died already, so Getppid may have returned another process.
 	}
 
+	session, command := sessionOf(parent), 0
 	for pid, alive := -1, true; alive; {
 		began := time.Now()
 		update(func(p process) bool { return p.pid == pid })
+		command = cmp.Or(max(pid, 0), command)
+		for _, p := range known {
+			if command != 0 && p.isDaemon(command, parent, session) {
+				spared = append(spared, processTrees(func(o process) bool { return o.pid == p.pid }, nil)...)
+			}
+		}
 		select {
 		case pid, alive = <-started:
 		case <-time.After(min(max(100*time.Since(began), minWatchdogPause), maxWatchdogPause)):
@@ -117,7 +126,10 @@ func RunWatchdog() int {
 	// All processes are stopped first, because a child that one starts just before its death could not be traced.
 	var stopped []process
 	for more := true; more; stopped = known {
-		update(func(p process) bool { return marker != "" && hasInEnvironment(p.pid, marker) })
+		update(func(p process) bool {
+			isSpared := slices.ContainsFunc(spared, func(o process) bool { return o.session == p.session && o.session != session })
+			return marker != "" && !isSpared && hasInEnvironment(p.pid, marker)
+		})
 		more = false
 		for _, p := range known {
 			if !p.in(stopped) && syscall.Kill(p.pid, syscall.SIGSTOP) == nil {
