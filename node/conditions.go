@@ -2,6 +2,10 @@ package node
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -14,7 +18,36 @@ import (
 const conditionsTimeout = 3 * time.Second
 
 // AskConditions asks another node that leads for the result of its Config.Conditions. It does not wait for an election.
-func (n *Node) AskConditions(ctx context.Context, passive bool) (list command.Conditions, err error) {
+// A voter whose disk is down cannot learn from Raft whether writes work elsewhere, so it asks the other voters.
+func (n *Node) AskConditions(ctx context.Context, passive bool) (command.Conditions, error) {
+	list, err := n.askLeader(ctx, passive)
+	isDisabledVoter := n.Disk().State.Down() && n.stack.Cluster.Votes()
+	if err != nil && ctx.Err() == nil && isDisabledVoter && !n.othersHaveMajority(ctx) {
+		c := condition.WritesFail.At(condition.Cluster, "the disk of %s has %s, and too few of the other voters work", n.env.Cfg.Self.Name, n.Disk().State)
+		return command.Conditions{Partial: true, Conditions: []command.Condition{c}}, nil
+	}
+	return list, err
+}
+
+// othersHaveMajority reports whether a majority of all voters, without this one, respond and have a disk that is not down.
+func (n *Node) othersHaveMajority(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, n.stack.Cluster.RemoteTimeout(conditionsTimeout, 2))
+	defer cancel()
+	others, self := n.stack.Cluster.Voters()
+	var working atomic.Int64
+	var asking sync.WaitGroup
+	for _, id := range others {
+		asking.Go(func() {
+			if _, err := n.stack.Router.CallMember(ctx, id, peerproto.MethodConditions, []byte("true")); err == nil || errors.Is(err, command.ErrNotLeader) {
+				working.Add(1)
+			}
+		})
+	}
+	asking.Wait()
+	return int(working.Load()) > (len(others)+self)/2
+}
+
+func (n *Node) askLeader(ctx context.Context, passive bool) (list command.Conditions, err error) {
 	leader := n.stack.Cluster.LeaderID()
 	switch {
 	case n.Paused():
@@ -32,6 +65,9 @@ func (n *Node) AskConditions(ctx context.Context, passive bool) (list command.Co
 
 // answerConditions serves peerproto.MethodConditions.
 func (n *Node) answerConditions(ctx context.Context, from command.Hello, passive bool) ([]command.Condition, error) {
+	if d := n.Disk().State; d.Down() && !n.stack.Cluster.IsLeader() {
+		return nil, fmt.Errorf("the disk of %s has %s", n.env.Cfg.Self.Name, d)
+	}
 	if n.env.Cfg.Conditions == nil || !n.stack.Cluster.IsLeader() {
 		return nil, command.ErrNotLeader
 	}

@@ -168,6 +168,7 @@ function limitsBanner({ prefixes, learnerCertificate }) {
 function overallHealth() {
   const found = problems();
   if (state.failure) return ["bad", "health unknown"];
+  if (found.some((c) => /^(no_quorum|writes_fail)$/.test(c.Code))) return ["bad", "writes fail"];
   if (found.length > 0) return [tones[found[0].Severity], plural(found.length, "problem")];
   if (isOld()) return ["warn", "stale data"];
   return state.health?.Conditions && !state.health.Partial ? ["good", "no problems"] : ["", "health unknown"];

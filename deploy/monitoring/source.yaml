@@ -47,6 +47,7 @@ alerts:
   - {name: HoldfastCritical, severity: critical, for: 1m, summary: Raised by each critical condition that has no alert of its own.}
   - {name: HoldfastWarning, severity: warning, for: 5m, summary: Raised by each warning that has no alert of its own.}
   - {name: HoldfastNoLeader, severity: critical}
+  - {name: HoldfastWritesFail, severity: critical}
   - {name: HoldfastVoterMissing, severity: critical}
   - {name: HoldfastNodeNotReady, severity: warning, node: true}
   - name: HoldfastLinkFaulty

@@ -39,10 +39,10 @@ func declare(k Kind) *Kind {
 	return &k
 }
 
-// Areas lists the values of Kind.Area, with likely causes before their effects.
+// Areas lists the values of Kind.Area, with the one that says whether writes work first, and then likely causes before their effects.
 var Areas = []string{
-	"settings", "disks", "certificates", "ports", "links", "limits", "clocks",
-	"members", "quorum", "copies", "lag", "locks", "access", "versions", "backups", "jobs", "rollouts",
+	"quorum", "settings", "disks", "certificates", "ports", "links", "limits", "clocks",
+	"members", "copies", "lag", "locks", "access", "versions", "backups", "jobs", "rollouts",
 }
 
 // Kinds returns all kinds, ordered by area and code.

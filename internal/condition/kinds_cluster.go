@@ -13,6 +13,12 @@ var (
 		Summary: "the reporting node reaches no leader, so writes there fail",
 		Remedy:  "ask another voter; if none has a leader, start a majority of the voters, or repair the network between them; if the home site is lost for good, run holdfast recover",
 	})
+	WritesFail = declare(Kind{
+		Code: "writes_fail", Severity: command.SeverityCritical, Area: "quorum", Alert: "HoldfastWritesFail", For: 30 * time.Second,
+		Summary:     "writes fail, because too few voters can store them",
+		Remedy:      "start the voters that are down, and free some space on full disks or repair failed ones, until a majority works",
+		ExplainedBy: []*Kind{NoQuorum},
+	})
 	VoterUnreachable = declare(Kind{
 		Code: "voter_unreachable", Severity: command.SeverityCritical, Area: "members", Alert: "HoldfastVoterMissing", For: 2 * time.Minute,
 		Summary:     "the voter is down or cut off",
@@ -82,6 +88,11 @@ var (
 		ExplainedBy: []*Kind{NoQuorum},
 	})
 )
+
+// StopsWrites reports whether c says that writes fail.
+func StopsWrites(c command.Condition) bool {
+	return NoQuorum.Is(c) || WritesFail.Is(c) || DataFull.Is(c)
+}
 
 // IsUnreachable reports whether c says that a node is down or cut off.
 func IsUnreachable(c command.Condition) bool {

@@ -15,7 +15,7 @@ import (
 // OfCluster returns the conditions of all nodes and their links, as the node self with the status own sees them.
 // It includes symptoms. The facts may come from a node without a leader.
 func OfCluster(f Facts, self condition.Subject, own command.ReplicaStatus) []command.Condition {
-	list := append(OfNode(self, own), ofContact(f, self, own)...)
+	list := slices.Concat(OfNode(self, own), ofContact(f, self, own), ofWrites(f))
 	versions, joined := map[string][]string{}, map[string]bool{}
 	for _, site := range f.Sites {
 		for _, s := range site.Servers {
@@ -80,6 +80,41 @@ func (f Facts) countVoters(isMissing func(command.Server) bool) (voters int, mis
 	return voters, missing
 }
 
+// whyUnwritable returns the reason why a member cannot store a write, or "".
+func whyUnwritable(s command.Server) string {
+	switch {
+	case s.State == command.ReplicaUnreachable:
+		return s.Name + " is unreachable"
+	case s.Disk == command.DiskFull:
+		return "the disk of " + s.Name + " is full"
+	case s.Disk.Down():
+		return "the disk of " + s.Name + " has " + string(s.Disk)
+	case s.Lag.Stalled > 0:
+		return "the log of " + s.Name + " does not advance"
+	}
+	return ""
+}
+
+// spareVoters returns the number of voters that may still fail before writes stop, which is negative if they have stopped. It also
+// returns the names of those that cannot store a write.
+func (f Facts) spareVoters() (spare int, unwritable []string) {
+	voters, unwritable := f.countVoters(func(s command.Server) bool { return whyUnwritable(s) != "" })
+	return voters - len(unwritable) - (voters/2 + 1), unwritable
+}
+
+// ofWrites returns the condition of a cluster whose leader cannot commit writes.
+func ofWrites(f Facts) []command.Condition {
+	spare, names := f.spareVoters()
+	if spare >= 0 || len(names) == 0 {
+		return nil
+	}
+	for i, name := range names {
+		s, _ := f.named(name)
+		names[i] = whyUnwritable(s)
+	}
+	return []command.Condition{condition.WritesFail.At(condition.Cluster, "%s", strings.Join(names, ", and "))}
+}
+
 // ofContact returns the reason why the node self has no contact with a leader.
 func ofContact(f Facts, self condition.Subject, own command.ReplicaStatus) []command.Condition {
 	voters, missing := f.countVoters(func(s command.Server) bool {
@@ -136,8 +171,7 @@ func ofMember(f Facts, at condition.Subject, s command.Server) []command.Conditi
 		}
 		if s.Voter {
 			kind = condition.VoterUnreachable
-			voters, missing := f.countVoters(func(s command.Server) bool { return s.State == command.ReplicaUnreachable })
-			if voters-len(missing) == voters/2+1 {
+			if spare, _ := f.spareVoters(); spare == 0 {
 				detail += "; one more failure stops writes"
 			}
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/condition"
 )
 
 // observedNode is a node of a cluster with the voters n1 (the leader), n2 and n3, the learner far, and one shop.
@@ -123,5 +124,27 @@ func TestMonitor_NotesTheStartWithoutContactingOtherSites(t *testing.T) {
 				t.Errorf("%s: %d calls, and %+v", name, n.calls, list)
 			}
 		})
+	}
+}
+
+func TestMonitor_SaysFirstThatWritesFail(t *testing.T) {
+	faults := map[string]func(*command.Server){
+		"none":    func(*command.Server) {},
+		"dead":    func(s *command.Server) { s.State = command.ReplicaUnreachable },
+		"full":    func(s *command.Server) { s.Disk = command.DiskFull },
+		"failed":  func(s *command.Server) { s.Disk = command.DiskFailed },
+		"stalled": func(s *command.Server) { s.Disk = command.DiskStalled },
+	}
+	for a, first := range faults {
+		for b, second := range faults {
+			n, m := observe("n1")
+			first(&n.servers[1])
+			second(&n.servers[2])
+			faults["full"](&n.servers[3]) // a learner does not count
+			list, fail := m.Conditions(t.Context()).Conditions, a != "none" && b != "none"
+			if condition.StopsWrites(list[0]) != fail || (fail && strings.Contains(condition.Sentence(list), "one more failure")) {
+				t.Errorf("%s and %s: %+v", a, b, list)
+			}
+		}
 	}
 }

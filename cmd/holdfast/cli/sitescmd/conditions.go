@@ -95,6 +95,6 @@ func printConditions(w io.Writer, list []command.Condition) error {
 // printOwnConditions prints the problems that concern one node, whose status is s.
 func printOwnConditions(cmd *cobra.Command, c *client.Client, s command.ReplicaStatus, node client.Meta) error {
 	return printConditions(cmd.OutOrStdout(), slices.DeleteFunc(fetchConditions(cmd, c, s, node), func(found command.Condition) bool {
-		return found.Node != node.Node && found.Subject != node.Site && !condition.NoQuorum.Is(found)
+		return found.Node != node.Node && found.Subject != node.Site && !condition.StopsWrites(found)
 	}))
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/display"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/condition"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
@@ -222,11 +223,17 @@ func (r nodeReport) print(w io.Writer) error {
 		// Until it is a member, even a voter reports that it is a learner, and that it is cut off.
 		r.Replica.Mode, r.Replica.Status = "none yet", "joining"
 	}
-	var degraded [][]string
+	var writes, degraded [][]string
+	if i := slices.IndexFunc(r.Conditions, condition.StopsWrites); i >= 0 {
+		writes = [][]string{{"Problem", r.Conditions[i].Summary}}
+	} else if r.Replica.Status == command.ReplicaCutOff {
+		writes = [][]string{{"Problem", condition.NoQuorum.Summary}}
+	}
 	if d := r.Replica.Degraded; d != "" && d != r.NotReadyBecause {
 		degraded = [][]string{{"Degraded", d}}
 	}
 	err := cliutil.Table(w, slices.Concat(
+		writes,
 		[][]string{{"Node", fmt.Sprintf("%s at %s (%s)", r.Node, r.Site, r.Address)}},
 		roleRows(r.Replica, r.role),
 		[][]string{{"Ready", ready}, {"Leader", leader}, {"Datacenter", r.Datacenter}},

@@ -73,6 +73,7 @@ func TestNodesAndStatus_PrintTablesAndJSON(t *testing.T) {
 	t.Setenv("HOLDFAST_HTTP_ADDR", "127.0.0.1:1,"+s.URL)
 	wantNodes(t, "--wide", 0, "0s h:8500 h:8300 none slow 001122334455 unknown", "3ms e:8500 e:8300 1,200 entries, 2.0 KiB, 1.5s, in sync in 2.0s")
 	clitest.Run(t, "", "status").WantOutput(t, ""+
+		"Problem        the reporting node reaches no leader, so writes there fail\n"+
 		"Node           e1 at east ("+s.URL+")\n"+
 		"Role           learner\n"+
 		"Status         cut-off\n"+

@@ -77,6 +77,30 @@ groups:
         for: 10m
         labels:
           severity: warning
+      - alert: HoldfastNoLeader
+        annotations:
+          description: ask another voter; if none has a leader, start a majority of the voters, or repair the network between them; if the home site is lost for good, run holdfast recover
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#no_quorum
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}the reporting node reaches no leader, so writes there fail'
+        expr: max without (edge) (job_subject:holdfast_condition:max{code="no_quorum"})
+        for: 30s
+        labels:
+          code: no_quorum
+          severity: critical
+      - alert: HoldfastWritesFail
+        annotations:
+          description: start the voters that are down, and free some space on full disks or repair failed ones, until a majority works
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#writes_fail
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}writes fail, because too few voters can store them'
+        expr: |-
+          max without (edge) (job_subject:holdfast_condition:max{code="writes_fail"})
+          unless on (job, subject) job_subject:holdfast_condition:max{code=~"no_quorum"}
+          unless on (job, site) label_replace(job_subject:holdfast_condition:max{code=~"no_quorum"}, "site", "$1", "subject", "(.*)")
+          unless on (job) job_subject:holdfast_condition:max{code=~"no_quorum", subject="cluster"}
+        for: 30s
+        labels:
+          code: writes_fail
+          severity: critical
       - alert: HoldfastWarning
         annotations:
           description: run holdfast acl auth-method update NAME --token-scope site
@@ -708,16 +732,6 @@ groups:
         for: 2m
         labels:
           code: voter_unreachable
-          severity: critical
-      - alert: HoldfastNoLeader
-        annotations:
-          description: ask another voter; if none has a leader, start a majority of the voters, or repair the network between them; if the home site is lost for good, run holdfast recover
-          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#no_quorum
-          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}the reporting node reaches no leader, so writes there fail'
-        expr: max without (edge) (job_subject:holdfast_condition:max{code="no_quorum"})
-        for: 30s
-        labels:
-          code: no_quorum
           severity: critical
       - alert: HoldfastWarning
         annotations:
