@@ -12,16 +12,17 @@ import (
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
-func TestKVList_WarnsWithoutToken(t *testing.T) {
+func TestKVList_FailsIfACLsHideAllKeys(t *testing.T) {
 	clitest.StartBootstrapped(t)
-	clitest.Run(t, "", "kv", "put", "app/a", "1")
+	clitest.SucceedLines(t, "kv put app/a 1", "kv put web/a 1")
 	clitest.Run(t, "", "kv", "list", "none/").WantOutput(t, "")
+	other := " --token " + clitest.TokenFrom(t, "acl", "token", "create", "--read-prefix=web/").SecretID
 	t.Setenv("CONSUL_HTTP_TOKEN", "")
-	for line, out := range map[string]string{"kv list app/": "", "kv list --count app/": "0\n", "kv get --recurse app/": "", "kv export --partial app/": "[]\n"} {
-		if r := clitest.Run(t, "", strings.Fields(line)...); r.Status != 0 || r.Out != out || !strings.Contains(r.Err, "warning: no token was given") {
-			t.Errorf("%s: %+v", line, r)
-		}
+	for _, line := range []string{"kv list app/", "kv list --count app/", "kv get --recurse app/", "kv tree app/", "kv export --partial app/"} {
+		clitest.WantLine(t, line, 1, "token")
+		clitest.WantLine(t, line+other, 1, "token")
 	}
+	clitest.Run(t, "", strings.Fields("kv list web/none/"+other)...).WantOutput(t, "")
 }
 
 func TestRestore_WarnsBeforeDeletingMostKeys(t *testing.T) {

@@ -33,7 +33,7 @@ var declaredCommands = map[string]commandFlags{
 	"kv delete":       {args: []string{"a"}},
 	"kv history":      {args: []string{"a"}},
 	"kv watch":        {args: []string{"a"}, unobservable: "all"},                       // needs an empty prefix
-	"kv export":       {args: []string{"a"}, unobservable: "all"},                       // needs an empty prefix
+	"kv export":       {args: []string{"a"}, unobservable: "all allow-empty"},           // needs an empty prefix
 	"kv import":       {args: []string{"-"}, unobservable: "timeout batch allow-empty"}, // need a failing node, a large input and an empty one
 	"txn":             {args: []string{"-"}},
 	"session list":    {args: []string{}},
@@ -219,7 +219,7 @@ func TestKVReads_WaitIsAnUpperBound(t *testing.T) {
 			t.Errorf("kv %s --wait 0 sent %s", command, requests)
 		}
 	}
-	if r := clitest.Run(t, "", "kv", "get", "a", "--wait", "5s"); r.Status != 0 || !strings.Contains(r.Err, "warning: --wait") {
+	if r := clitest.Run(t, "", "kv", "get", "a", "--wait", "5s"); r.Status != 1 || !strings.Contains(r.Err, "--wait only applies") {
 		t.Errorf("with nothing to wait for: %+v", r)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -68,8 +69,37 @@ func Effects(ctx context.Context, c Reader, r Request, oldest uint64, maybeEphem
 		}
 	}
 
+	if err == nil && r.Last != r.To+1 { // The undo of one change states its deletes.
+		_, err = c.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error { return noteEmptied(v, r, oldest, p) })
+	}
 	for i := 0; i < len(revisions) && err == nil; i++ {
 		_, err = c.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error { return noteMoved(v, r.Prefix, revisions[i], p) })
+	}
+	return err
+}
+
+// noteEmptied notes an undo that reaches back before its prefix was filled, as a wrong date does. Several changes of an
+// author need only make up most of the keys, because other clients may have a few there.
+func noteEmptied(v command.View, r Request, oldest uint64, p *command.Plan) error {
+	deleted, kept, earlier, written := 0, 0, 0, map[uint64]bool{}
+	err := v.ScanChangesAt(r.Prefix, "", min(r.Index, v.Revision()), func(ch command.Change) bool {
+		selected := ch.At.Revision <= cmp.Or(r.Last, r.Index) && (r.Author == "" || command.DecodeAuthor(ch.Author).Matches(r.Author))
+		if selected && ch.Record.CreateRevision > r.To {
+			deleted, written[ch.At.Revision] = deleted+1, true
+		} else {
+			kept++
+		}
+		return kept == 0 || r.Author != ""
+	})
+	if err == nil && deleted > 0 && r.To >= max(oldest, 1) {
+		err = v.ScanKeysAt(r.Prefix, "", r.To, func(string, uint64) bool { earlier++; return earlier < deleted })
+	}
+	left, severalByAuthor := max(kept, earlier), r.Author != "" && len(written) > 1
+	if err == nil && deleted > max(left, 1) && (left == 0 || severalByAuthor) {
+		p.Add(command.Effect{
+			Kind: command.EffectMassDelete, Count: deleted,
+			Summary: fmt.Sprintf("the undo reaches back before the keys under %q were created, and deletes them", cmp.Or(r.Prefix, "/")),
+		})
 	}
 	return err
 }

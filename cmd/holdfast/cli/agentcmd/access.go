@@ -63,26 +63,28 @@ func (c *Config) checkRequireTLS() error {
 	return nil
 }
 
-// ineffectiveSafeguards returns an error for each setting that seems to protect the node, but does not.
-func (c *Config) ineffectiveSafeguards(flags *pflag.FlagSet) (found []error) {
+// checkEmptySafeguards rejects a setting that seems to protect the node, but has no value.
+func (c *Config) checkEmptySafeguards(flags *pflag.FlagSet) error {
 	for _, f := range []struct {
 		name  string
 		empty bool
 	}{
+		{"acl", !flags.Changed("acl")},
+		{"require-tls", !flags.Changed("require-tls")},
 		{"client-ca", c.TLS.ClientCAFile == ""},
 		{"allow-clients", len(c.Access.Clients.Allow) == 0},
 		{"allow-nodes", len(c.Access.Nodes) == 0},
 	} {
 		if f.empty && cliutil.IsMentioned(flags.Lookup(f.name)) {
-			found = append(found, problem.New("give it a value, or remove it", "--%s is empty, so it restricts nothing", f.name))
+			return problem.New("give it a value, or remove it", "--%s is empty, so it restricts nothing", f.name)
 		}
 	}
-	return append(found, misspelledSafeguards(flags)...)
+	return nil
 }
 
-// misspelledSafeguards returns an error for each environment variable that is no setting, but resembles one that
+// checkMisspelledSafeguards rejects an environment variable that is no setting, but resembles one that
 // protects the node. Other unknown variables may be meant for the CLI.
-func misspelledSafeguards(flags *pflag.FlagSet) (found []error) {
+func checkMisspelledSafeguards(flags *pflag.FlagSet) error {
 	for _, variable := range os.Environ() {
 		variable, _, _ = strings.Cut(variable, "=")
 		name, ours := strings.CutPrefix(variable, cliutil.EnvPrefix+"_")
@@ -90,25 +92,23 @@ func misspelledSafeguards(flags *pflag.FlagSet) (found []error) {
 		if !ours || flags.Lookup(name) != nil || name == "client-cert" || name == "client-key" {
 			continue
 		}
-		for _, safeguard := range []string{"acl", "allow-clients", "allow-nodes", "audit-log", "client-ca", "require-tls"} {
-			if !flags.Changed(safeguard) && strings.HasPrefix(name, safeguard[:2]) && cliutil.DidYouMean(name, []string{safeguard}, "", "") != "" {
-				found = append(found, problem.New("did you mean "+cliutil.EnvName(safeguard)+"?", "%s is not a setting, and has no effect", variable))
+		name = strings.NewReplacer("-enabled", "", "-enable", "", "enable-", "", "use-", "").Replace(name)
+		for _, safeguard := range []string{"acl", "allow-clients", "allow-nodes", "audit-log", "client-ca", "require-tls", "tls"} {
+			if !flags.Changed(safeguard) && strings.HasPrefix(name, safeguard[:2]) &&
+				(name == safeguard || cliutil.DidYouMean(name, []string{safeguard}, "", "") != "") {
+				return problem.New("did you mean "+cliutil.EnvName(safeguard)+"?", "%s is not a setting, and has no effect", variable)
 			}
 		}
 	}
-	return found
+	return nil
 }
 
-// checkExposure rejects plain ports and ineffective safeguards if requireTLS is set. Otherwise it keeps the latter for the log.
+// checkExposure rejects ineffective safeguards, and plain ports if requireTLS is set.
 func (c *Config) checkExposure(flags *pflag.FlagSet, requireTLS bool) error {
-	found := c.ineffectiveSafeguards(flags)
-	if !requireTLS {
-		for _, err := range found {
-			c.Warnings = append(c.Warnings, cliutil.Explain(err))
-		}
-		return nil
+	if err := cmp.Or(c.checkEmptySafeguards(flags), checkMisspelledSafeguards(flags)); err != nil || !requireTLS {
+		return err
 	}
-	if err := cmp.Or(c.checkRequireTLS(), cmp.Or(found...)); err != nil {
+	if err := c.checkRequireTLS(); err != nil {
 		return fmt.Errorf("--require-tls is set, but %w", err)
 	}
 	return nil

@@ -52,7 +52,7 @@ func (f *agentFlags) add(flags *pflag.FlagSet) {
 	cliutil.InSection(flags, "TLS flags", func(fs *pflag.FlagSet) {
 		nodeflags.AddTLSFlags(fs, &f.tlsMode, &f.TLS)
 		fs.BoolVar(&f.requireTLS, "require-tls", false,
-			"reject settings that let other hosts connect without TLS, and an empty --client-ca, --allow-clients or --allow-nodes")
+			"reject settings that let other hosts connect without TLS")
 		fs.DurationVar(&f.TLS.Lifetime, "tls-cert-lifetime", pki.Lifetime,
 			"lifetime of the certificates that this node issues with the cluster secret; they are renewed after two thirds of it")
 		fs.StringVar(&f.TLS.ClientCAFile, "client-ca", "",

@@ -323,29 +323,47 @@ func SpoolToFile(cmd *cobra.Command, path string) (*os.File, error) {
 	return in.file, err
 }
 
-// Spool replaces a source that can be read only once with a private temporary file that has its contents.
+// Spool copies the source to a temporary file unless it is a regular file, so that it can be read again.
 func (s *Source) Spool(cmd *cobra.Command) error {
 	if s.file != nil {
 		return nil
 	}
+	spooled, err := SpoolOutput(func(w io.Writer) error {
+		switch _, err := io.Copy(w, s.Reader); {
+		case err == nil:
+			return nil
+		case cmd.Context().Err() != nil:
+			return context.Cause(cmd.Context())
+		default:
+			return problem.New("free some space in "+os.TempDir()+", or set TMPDIR", "cannot copy the input to a temporary file: %w", err)
+		}
+	})
+	if err == nil {
+		_ = s.Close()
+		*s = *spooled
+	}
+	return err
+}
+
+// SpoolOutput returns a temporary file that holds what write produces.
+func SpoolOutput(write func(io.Writer) error) (*Source, error) {
 	f, err := os.CreateTemp("", "holdfast-*")
 	if err != nil {
-		return problem.New("set TMPDIR to a writable directory", "cannot store the input in a temporary file: %w", err)
+		return nil, problem.New("set TMPDIR to a writable directory", "cannot store the input in a temporary file: %w", err)
 	}
 	_ = os.Remove(f.Name())
-	if s.Size, err = io.Copy(f, s.Reader); err == nil {
+	s := &Source{Reader: f, file: f, end: f.Close}
+	if err = write(f); err == nil {
+		s.Size, err = f.Seek(0, io.SeekCurrent)
+	}
+	if err == nil {
 		_, err = f.Seek(0, io.SeekStart)
 	}
 	if err != nil {
 		_ = f.Close()
-		if cmd.Context().Err() != nil {
-			return context.Cause(cmd.Context())
-		}
-		return problem.New("free some space in "+os.TempDir()+", or set TMPDIR", "cannot copy the input to a temporary file: %w", err)
+		return nil, err
 	}
-	_ = s.Close()
-	s.Reader, s.file, s.end = f, f, f.Close
-	return nil
+	return s, nil
 }
 
 // ReadInput returns the contents of a file, or of standard input if path is "-".

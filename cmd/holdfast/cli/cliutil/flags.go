@@ -14,7 +14,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/command/keyrecord"
+	"github.com/holdfast-db/holdfast/feature/delivery/document"
+	"github.com/holdfast-db/holdfast/feature/delivery/keydir"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -262,5 +263,11 @@ func HasEmptySegment(name string) bool {
 
 // IsClientFlags reports whether flags are set, and are not just the type of a document's value.
 func IsClientFlags(flags uint64) bool {
-	return flags != 0 && (flags < keyrecord.DocumentFlags || flags >= keyrecord.DocumentFlags+2*keyrecord.DocumentPlainName)
+	return flags != 0 && !document.HasType(flags)
+}
+
+// AddFilterFlags adds the flags that select the files of a directory.
+func AddFilterFlags(cmd *cobra.Command, f *keydir.Filter) {
+	cmd.Flags().BoolVar(&f.Hidden, "hidden", false, "include names that begin with a dot, except .git")
+	cmd.Flags().StringArrayVar(&f.Exclude, "exclude", nil, "`pattern` of names to leave out and never delete, such as '*.md'; can be repeated")
 }

@@ -3,6 +3,7 @@
 package consistency
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -107,14 +108,12 @@ func (f *ReadFlags) Options(cmd *cobra.Command) ([]client.ReadOption, error) {
 		return nil, problem.New("use 1 or more, or omit --rev to read the current state", "--rev 0 is not a revision")
 	}
 
-	// --wait is only an upper bound on the wait. So --wait=0 means not to wait at all, and using
-	// the flag on a read that never waits is not an error.
+	// --wait is only an upper bound on the wait, so --wait=0 means not to wait at all.
 	switch waits := cmd.Flags().Changed("min-index") || cmd.Flags().Changed("rev"); {
 	case f.wait == 0 && waits && cmd.Flags().Changed("wait"):
 		f.wait = time.Millisecond // the node treats 0 as its default of 5 s
 	case f.wait > 0 && !waits:
-		cmd.PrintErrln("warning: --wait only applies to --min-index and --rev; use holdfast kv watch to wait for a change")
-		f.wait = 0
+		return nil, problem.New("remove it, or use holdfast kv watch to wait for a change", "--wait only applies to --min-index and --rev")
 	}
 
 	var opts []client.ReadOption
@@ -181,19 +180,22 @@ func SuggestStale(cmd *cobra.Command, err error) error {
 	return problem.New("to read this node's replica, which may be out of date, "+how, "%w", cliutil.Reword(cliutil.Explain(err), err))
 }
 
-// WarnIfTokenMissing warns if no token was given and ACLs hide keys under prefix from such clients.
-// A node never tells them that it has filtered a response, so the store would seem to be empty.
-// The check depends only on the rules, and does not reveal whether any keys exist.
-func WarnIfTokenMissing(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, prefix string) {
+// CheckEmptyListing returns an error if a listing of prefix that has returned meta may be empty only because ACLs hide the keys.
+// A node never tells a client without a token that it has filtered a response, so the rules decide for such a client.
+func CheckEmptyListing(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, prefix string, meta client.Meta) error {
 	if conn.Authenticates() {
-		return
+		if meta.Filtered {
+			return problem.New("set --token to a token that can", "the token can read none of the keys under %q", cmp.Or(prefix, "/"))
+		}
+		return nil
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), cliutil.AdviceTimeout)
 	defer cancel()
 	decisions, _, err := c.Authorize(ctx, "", client.Permission{Resource: "key_prefix", Access: "read", Segment: prefix})
 	if err == nil && len(decisions) == 1 && decisions[0].Resource == "key_prefix" && !decisions[0].Allow {
-		cmd.PrintErrln("warning: no token was given, so ACLs may hide keys; set --token or HOLDFAST_TOKEN")
+		return problem.New("set --token or HOLDFAST_TOKEN", "no token was given, so ACLs may hide keys")
 	}
+	return nil
 }
 
 // FenceVariable gives the command of holdfast lock its fencing token.

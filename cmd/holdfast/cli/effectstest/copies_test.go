@@ -13,14 +13,13 @@ import (
 func TestRepair_RejectsAnEmptySource(t *testing.T) {
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a")
 	empty := filepath.Join(t.TempDir(), "empty.json")
-	clitest.Succeed(t, "kv", "export", "typo/", "-o", empty)
+	clitest.Succeed(t, "kv", "export", "typo/", "--allow-empty", "-o", empty)
 	clitest.WantOnStderr(t, 1, "--allow-empty", "copy", "send", "typo/", "--to", "here/app/", "--mode", "repair", "--yes")
 	clitest.WantOnStderr(t, 1, "--allow-empty", "copy", "compare", empty, "here", "--repair", "a-to-b", "--all")
 	clitest.WantOnStderr(t, 1, "--allow-empty", "migrate", "from", empty, "--mode", "repair", "--all")
 	clitest.WantOnStderr(t, 1, "--allow-empty", "copy", "mirror", "typo/", "--to", "here/app/", "--replace")
 	clitest.Run(t, "", "kv", "list").WantOutput(t, "app/a\n")
 	clitest.Succeed(t, "copy", "send", "typo/", "--to", "here/app/", "--mode", "repair", "--allow-empty")
-	clitest.Succeed(t, "copy", "compare", empty, "here", "--repair", "a-to-b", "--all") // nothing is left to lose
 }
 
 func TestRepair_NoticesAnExportOfOnePrefix(t *testing.T) {
@@ -47,7 +46,7 @@ func TestSendFile_KeepsTTLs(t *testing.T) {
 func TestSave_AsksBeforeReplacingKeysWithNone(t *testing.T) {
 	l := clitest.NewNode(t)
 	clitest.StartNodeWithKeys(t, l)
-	for _, args := range [][]string{{"kv", "export", "-o"}, {"snapshot", "save"}} {
+	for _, args := range [][]string{{"kv", "export", "--allow-empty", "-o"}, {"snapshot", "save"}} {
 		args = append(args, filepath.Join(t.TempDir(), "file"))
 		l.Request("PUT", "/v1/kv/app/a", "1")
 		clitest.Succeed(t, args...)

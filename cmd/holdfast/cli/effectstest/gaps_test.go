@@ -77,7 +77,7 @@ func TestCoverage_GuardsEveryCommandThatDeletes(t *testing.T) {
 	clitest.WantLine(t, "copy send m/ --file cut.json --to here/a/", 1, "truncated")
 	clitest.WantLine(t, "copy send m/ --file cut.json --to here/a/ --allow overwrite", 0, "3 sent")
 	clitest.WantLine(t, "copy send m/ --file prefix.json --to here/b/", 0, "says nothing about")
-	clitest.WantLine(t, "copy mirror typo/ --to here/c/", 0, "found no key")
+	clitest.WantLine(t, "copy mirror typo/ --to here/c/", 0, "has no keys")
 	clitest.WantNoWarning(t, "copy send m/ --file prefix.json --to here --mode repair --keys covered --yes", "restore --from except.snap --prefix m/in/ --allow mismatch --yes",
 		expand("kv put m/z/own 1 --http-addr EXCEPT"), expand("copy compare except.snap here --prefix m/z/ --repair a-to-b --allow-empty --yes --http-addr EXCEPT"))
 	clitest.WantLine(t, "restore --from except.snap --prefix m/ --allow mismatch,mass-delete --yes", 0, "changed 1 key")

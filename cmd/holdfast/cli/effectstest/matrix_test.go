@@ -117,7 +117,7 @@ func newCopyFixture(t *testing.T) (f copyFixture) {
 	f.target = os.Getenv("HOLDFAST_HTTP_ADDR")
 	clitest.SucceedLines(t, "kv put addttl/k 1 --ttl 1h", "snapshot save held.snap", "snapshot save empty.snap", "restore --from held.snap --prefix partial/a -o partial.snap")
 	for _, hazard := range []string{"addttl", "dropttl", "held", "empty"} {
-		clitest.SucceedLines(t, "kv export "+hazard+"/ -o "+hazard+".json")
+		clitest.SucceedLines(t, "kv export --allow-empty "+hazard+"/ -o "+hazard+".json")
 	}
 	clitest.AcquireKeyAt(t, f.target, clitest.SucceedLines(t, "session create"), "held/k", "old")
 	return f
@@ -162,7 +162,7 @@ func TestBulkCopies_GuardOrDeclareEachHazard(t *testing.T) {
 			}
 			line := f.prepare(t, pattern, copyHazards[i])
 			run := func(line string) (r clitest.Result, changed bool) {
-				export := "kv export --consistent " + copyHazards[i] + "/"
+				export := "kv export --allow-empty --consistent " + copyHazards[i] + "/"
 				before := clitest.SucceedLines(t, export)
 				r = clitest.Run(t, "", strings.Fields(line)...)
 				if strings.HasPrefix(line, "copy mirror") {

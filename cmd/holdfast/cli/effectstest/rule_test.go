@@ -107,7 +107,7 @@ var ruleCases = []ruleCase{
 	},
 	{
 		name: "export over an earlier one", keys: "app/a web/a", setup: []string{"kv export app/ -o app.json", "kv export web/ -o web.json", "kv delete app/a"},
-		mistake: "kv export app/ -o app.json", cause: "--allow mass-delete",
+		mistake: "kv export app/ -o app.json --allow-empty", cause: "--allow mass-delete",
 		correct: "kv export web/ -o web.json",
 	},
 	{
@@ -262,7 +262,7 @@ func (c ruleCase) prepare(t *testing.T) (expand func(string) string) {
 // stateOf returns the keys, rules and local files that a command can change.
 func stateOf(t *testing.T) map[string]string {
 	state := map[string]string{}
-	for _, line := range []string{"kv export --consistent", "acl policy list", "sites policies", "copy mirrors"} {
+	for _, line := range []string{"kv export --consistent --allow-empty", "acl policy list", "sites policies", "copy mirrors"} {
 		state[line] = clitest.SucceedLines(t, line)
 	}
 	for _, token := range tokensOf(t) {

@@ -82,11 +82,15 @@ func checkMalformed(cmd *cobra.Command, spec *command.JobSpec, excepts []string)
 	return nil
 }
 
-// warnOfEmptySource reports a prefix without keys.
-func warnOfEmptySource(cmd *cobra.Command, prefix string) {
-	if prefix != "" {
-		cliutil.Warnf(cmd, "found no key that begins with %q; check the prefix", prefix)
+// checkDetachedSource rejects a send from an empty prefix of this cluster, if the command will not see the job's result.
+func checkDetachedSource(cmd *cobra.Command, c *client.Client, spec *command.JobSpec) error {
+	if !spec.From.Local() || spec.Kind != command.JobSend || spec.FirstRevision+spec.LastRevision != 0 || cliutil.AllSet(cmd, "allow-empty") {
+		return nil
 	}
+	if n, _, err := c.Count(cmd.Context(), spec.From.Prefix, client.Consistent()); err == nil && n == 0 { // The job reports other failures.
+		return cliutil.EmptySource(spec.From.Prefix)
+	}
+	return nil
 }
 
 // noteUnfinishedSource adds an effect to the plan of a send whose source in this cluster is a mirror that lacks keys.

@@ -36,7 +36,8 @@ func newCompareCommand() *cobra.Command {
 		Use:   "compare A B",
 		Short: "Compare or repair keys between clusters, nodes and files",
 		Long: `List the keys that differ between A and B. The exit status is 1 if any key
-differs. Nodes compare hashes of key ranges, so equal data is not transferred.
+differs, or if both sides are empty. Nodes compare hashes of key ranges, so equal
+data is not transferred.
 
 Each side is "here" (the nodes in --http-addr), another store, or a file: a
 snapshot file, a key export, or a Consul or etcd snapshot. Two nodes of the same

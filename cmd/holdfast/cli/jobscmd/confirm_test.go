@@ -25,7 +25,7 @@ func newJobStub(t *testing.T, differences []command.KeyResult) *clitest.StubNode
 			started++
 		}
 		job, page := command.Job{}, command.JobResults{}
-		job.ID, job.State = "j", command.JobDone
+		job.ID, job.State, job.Counts.Equal = "j", command.JobDone, 1
 		if started == 3 {
 			job.Counts.Different = uint64(len(differences))
 		}

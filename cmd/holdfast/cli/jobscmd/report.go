@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/display"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/feature/copying/remotecopy"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -166,9 +167,6 @@ func (r *jobReport) summary(job command.Job) error {
 		r.sessions.warn(r.cmd, r.spec.Kind)
 	}
 	foundNoKeys := job.State == command.JobDone && job.Counts == command.JobCounts{WireBytes: job.Counts.WireBytes}
-	if foundNoKeys && r.spec.FirstRevision == 0 && (r.heading == "" || cliutil.AllSet(r.cmd, "dry-run")) {
-		warnOfEmptySource(r.cmd, r.spec.From.Prefix)
-	}
 	switch {
 	case err != nil:
 		return err
@@ -178,8 +176,17 @@ func (r *jobReport) summary(job command.Job) error {
 		return problem.New("retry with holdfast copy jobs resume "+job.ID+", or delete the job with holdfast copy jobs end "+job.ID, "%s", job.Problem)
 	case job.Counts.Unsettled() > 0:
 		return cliutil.ErrNo
+	case foundNoKeys && r.spec.FirstRevision == 0 && r.refusesEmptySource():
+		return cliutil.EmptySource(r.spec.From.Prefix)
 	}
 	return nil
+}
+
+// refusesEmptySource reports whether the job is the work of this command, which has not accepted a source without keys.
+func (r *jobReport) refusesEmptySource() bool {
+	mirrors := r.spec.Kind == command.JobMirror || r.spec.Reason == remotecopy.PreviewOfMirror // The keys may follow later.
+	isResult := r.heading == "" || cliutil.AllSet(r.cmd, "dry-run")
+	return isResult && !mirrors && r.cmd.Flags().Lookup("allow-empty") != nil && !cliutil.AllSet(r.cmd, "allow-empty")
 }
 
 // follow prints a job's results until the job finishes. If the callback until is not nil, follow

@@ -41,7 +41,7 @@ func (f *jobFlags) addDirect(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&f.yes, "yes", false, cliutil.YesHelp)
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "list the keys that would be created, overwritten or deleted, without changing them")
 	cmd.Flags().Bool("all", false, "confirm an empty prefix, which selects all keys")
-	cmd.Flags().BoolVar(&f.spec.AllowEmpty, "allow-empty", false, "allow deleting all of the target's keys under a prefix that is empty at the source")
+	cmd.Flags().Bool("allow-empty", false, "accept a source without keys; a repair then deletes all of the target's keys")
 	cmd.Flags().StringArrayVar(&f.except, "except", nil, "key `prefix` to exclude (repeatable)")
 	cmd.Flags().Bool("allow-unmatched", false, "accept an --except prefix that matches no key")
 	cmd.Flags().Var(&f.rate, "rate", "bandwidth limit in bytes per second, such as 10MiB (0 means no limit)")
@@ -63,7 +63,7 @@ func (f *jobFlags) complete(cmd *cobra.Command) (err error) {
 	if f.dryRun && f.detach {
 		return problem.New("remove one of them", "--dry-run starts no job, so --detach has no effect")
 	}
-	f.spec.Rate, f.spec.Reason = int64(f.rate), f.conn.Reason
+	f.spec.Rate, f.spec.Reason, f.spec.AllowEmpty = int64(f.rate), f.conn.Reason, cliutil.AllSet(cmd, "allow-empty")
 	for _, prefix := range f.except {
 		if strings.HasSuffix(prefix, "*") { // it would exclude nothing
 			return problem.New("remove the *", "--except takes a prefix, and %q is a pattern", prefix)
@@ -101,6 +101,11 @@ func (f *jobFlags) start(cmd *cobra.Command) error {
 		return err
 	}
 
+	if f.detach {
+		if err := checkDetachedSource(cmd, c, &f.spec); err != nil {
+			return err
+		}
+	}
 	job, err := c.StartJob(ctx, f.spec)
 	if err != nil {
 		return err
@@ -121,7 +126,7 @@ func (f *jobFlags) start(cmd *cobra.Command) error {
 	err = r.follow(c, job.ID, func(j command.Job) bool { return j.State == command.JobFollowing })
 	if job.Kind == command.JobMirror && (err == nil || err == cliutil.ErrNo) {
 		if r.counts == (command.JobCounts{WireBytes: r.counts.WireBytes}) {
-			warnOfEmptySource(cmd, job.From.Prefix)
+			r.notice("the source has no keys under %q yet", job.From.Prefix)
 		}
 		r.notice("job %[1]s keeps replicating changes; to finish it with both sides equal, run holdfast copy jobs switch %[1]s", job.ID)
 	}
@@ -149,7 +154,8 @@ differences are transferred. --mode selects what happens at the target:
 
 In a terminal, overwrite, repair and move list their changes and ask for
 confirmation. The job continues if this command exits; see "holdfast copy jobs". The
-exit status is 1 if any key was in conflict, rejected or missing.
+exit status is 1 if any key was in conflict, rejected or missing, or if the
+source has no keys.
 
 ` + endpointHelp,
 		Example: `  holdfast copy send app/ --to https://other:8501/new/ --to-token-file token

@@ -41,9 +41,9 @@ The --output file is created or replaced only when the export is complete. A
 device or named pipe is written directly. If the previous file has data that
 the new export lacks, the command shows that as an effect.
 
-The export fails if the token cannot read all of the keys, or if a mirror has
-not copied them all yet. With --partial, it contains only the keys that can be
-read, and is marked as partial.`,
+The export fails if there are no keys, if the token cannot read all of them, or
+if a mirror has not copied them all yet. With --partial, it contains only the
+keys that can be read, and is marked as partial.`,
 		Example: `  holdfast kv export app/ -o app.json
   holdfast kv export app/ --rev 1200 --format ndjson`,
 		Args: cliutil.Args(0, 1),
@@ -114,6 +114,9 @@ read, and is marked as partial.`,
 						err = problem.New("list the nodes of only one cluster in --http-addr",
 							"nodes of both cluster %s and cluster %s have responded", command.ShortID(mark.Cluster), command.ShortID(id))
 					}
+					if err == nil && seen.Records == 0 && !cliutil.AllSet(cmd, "allow-empty") {
+						err = cliutil.EmptySource(prefix)
+					}
 					if err != nil || !cliutil.ReplacesContents(output) {
 						return err
 					}
@@ -134,18 +137,12 @@ read, and is marked as partial.`,
 			}
 
 			reads.Report(cmd.ErrOrStderr(), meta)
-			if partial { // otherwise the node rejects an incomplete export
-				consistency.WarnIfTokenMissing(cmd, conn, c, prefix)
-			}
 			if !cmd.Flags().Changed("rev") { // only current locks can be listed
 				warnOfLocks(cmd, c, prefix, true, "an import leaves such a key out if it is marked as ephemeral, and otherwise writes it without its lock")
 			}
 			origin.Write(cliutil.DataOutput(cmd), cmp.Or(output, "-"), func() origin.Record {
 				return completeOrigin(origin.Record{Cluster: meta.ClusterID(), Prefix: source.Prefix, Revision: meta.Index, Partial: incomplete})
 			})
-			if seen.Records == 0 && prefix != "" {
-				cliutil.Warnf(cmd, "found no key that begins with %q; check the prefix", prefix)
-			}
 
 			if !toFile {
 				return nil
@@ -164,6 +161,7 @@ read, and is marked as partial.`,
 	cmd.Flags().StringVar(&format, "format", "json", "output format: json or ndjson")
 	cmd.Flags().BoolVar(&partial, "partial", false, "export only the keys that can be read, instead of failing")
 	cmd.Flags().Bool("all", false, allKeysHelp)
+	cmd.Flags().Bool("allow-empty", false, "write an empty export if there are no keys, instead of failing")
 	review.AddFlags(cmd)
 	cliutil.AcceptYes(cmd)
 	return cmd

@@ -205,7 +205,9 @@ func printKeys(
 		reads.Report(cmd.ErrOrStderr(), meta)
 		consistency.WarnOfPartialMirror(cmd, conn, c, prefix, meta)
 		if n == 0 {
-			consistency.WarnIfTokenMissing(cmd, conn, c, prefix)
+			if err := consistency.CheckEmptyListing(cmd, conn, c, prefix, meta); err != nil {
+				return err
+			}
 		}
 		_, err = fmt.Fprintln(cmd.OutOrStdout(), n)
 		return err
@@ -222,7 +224,9 @@ func printKeys(
 	reads.Report(cmd.ErrOrStderr(), meta)
 	consistency.WarnOfPartialMirror(cmd, conn, c, prefix, meta)
 	if len(keys) == 0 {
-		consistency.WarnIfTokenMissing(cmd, conn, c, prefix)
+		if err := consistency.CheckEmptyListing(cmd, conn, c, prefix, meta); err != nil {
+			return err
+		}
 	}
 
 	if count {
@@ -256,7 +260,9 @@ func printRecords(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, reads
 	reads.Report(cmd.ErrOrStderr(), meta)
 	consistency.WarnOfPartialMirror(cmd, conn, c, prefix, meta)
 	if len(records) == 0 {
-		consistency.WarnIfTokenMissing(cmd, conn, c, prefix)
+		if err := consistency.CheckEmptyListing(cmd, conn, c, prefix, meta); err != nil {
+			return err
+		}
 	}
 	if conn.JSON {
 		return writeListing(cmd, conn, c, prefix, meta, display.EntriesOf(records))

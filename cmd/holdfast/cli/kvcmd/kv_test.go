@@ -136,8 +136,8 @@ func TestKVImport_ReadsBothExportFormats(t *testing.T) {
 
 func TestKVExport_WritesToStandardOutput(t *testing.T) {
 	n := clitest.NewFakeNode(t)
-	clitest.Run(t, "", "kv", "export").WantOutput(t, "[]\n")
-	clitest.Run(t, "", "kv", "export", "--format", "ndjson").WantOutput(t, "")
+	clitest.Run(t, "", "kv", "export", "--allow-empty").WantOutput(t, "[]\n")
+	clitest.Run(t, "", "kv", "export", "--format", "ndjson", "--allow-empty").WantOutput(t, "")
 	n.Set("a", "x", 1)
 	n.Set("b", "", 0)
 	clitest.Run(t, "", "kv", "export").WantOutput(t, "[\n\t"+`{"key":"a","flags":1,"value":"eA=="}`+",\n\t"+`{"key":"b","flags":0,"value":""}`+"\n]\n")
@@ -223,12 +223,12 @@ func TestKVImport_ReportsWhereItStopped(t *testing.T) {
 			clitest.Run(t, c.input, "kv", "import", "--allow=mismatch").WantError(t, "nothing was imported", c.want, "import the file again")
 		})
 	}
-	clitest.Run(t, "", "kv", "import", t.TempDir()).WantError(t, "is a directory")
+	clitest.Run(t, "", "kv", "import", t.TempDir()).WantError(t, "needs a prefix")
 	clitest.Run(t, "", "kv", "import", "/nowhere/f").WantError(t, "no such file")
 	clitest.Run(t, "", "kv", "import", "--timeout", "0s").WantError(t, "--timeout 0s")
 	clitest.Run(t, " \n", "kv", "import").WantError(t, "--allow-empty")
 	clitest.Run(t, " \n", "kv", "import", "--allow-empty").WantResult(t, 0, "imported 0 records")
-	clitest.Run(t, "[]", "kv", "import").WantResult(t, 0, "imported 0 records")
+	clitest.Run(t, "[]", "kv", "import").WantError(t, "--allow-empty")
 	if len(n.Entries) != 1 {
 		t.Errorf("malformed input has changed the keys: %v", n.Entries)
 	}

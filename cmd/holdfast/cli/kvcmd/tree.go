@@ -85,7 +85,9 @@ separated by slashes.`,
 			reads.Report(cmd.ErrOrStderr(), meta)
 			consistency.WarnOfPartialMirror(cmd, conn, c, prefix, meta)
 			if root.Keys == 0 {
-				consistency.WarnIfTokenMissing(cmd, conn, c, prefix)
+				if err := consistency.CheckEmptyListing(cmd, conn, c, prefix, meta); err != nil {
+					return err
+				}
 			}
 
 			if conn.JSON {

@@ -96,7 +96,9 @@ more of them. It prints no delete for a key that the token may not read.`,
 				}
 			}
 
-			consistency.WarnIfTokenMissing(cmd, conn, c, prefix)
+			if err := consistency.CheckEmptyListing(cmd, conn, c, prefix, client.Meta{}); err != nil { // Some keys may be public.
+				cliutil.Warnf(cmd, "%s", cliutil.Explain(err))
+			}
 			if start.Init {
 				consistency.WarnOfPartialMirror(cmd, conn, c, prefix, client.Meta{})
 			}

@@ -38,7 +38,7 @@ func TestOperatorTLS_ExplainsUndecided(t *testing.T) {
 
 func TestOutput_IsPrivateIfItHoldsSecrets(t *testing.T) {
 	_, root := clitest.StartBootstrapped(t)
-	for _, args := range [][]string{{"acl", "token", "create", "--policy=global-management"}, {"acl", "token", "create", "--policy=global-management", "--json"}, {"snapshot", "save", "-"}, {"kv", "export"}} {
+	for _, args := range [][]string{{"acl", "token", "create", "--policy=global-management"}, {"acl", "token", "create", "--policy=global-management", "--json"}, {"snapshot", "save", "-"}, {"kv", "export", "--allow-empty"}} {
 		f, err := os.Create(filepath.Join(t.TempDir(), "secret"))
 		if err != nil {
 			t.Fatal(err)

@@ -95,14 +95,6 @@ func TestBackupOff_SaysWhereTheFilesRemain(t *testing.T) {
 	}
 }
 
-func TestKVExport_WarnsOfAPrefixWithoutKeys(t *testing.T) {
-	clitest.NewFakeNode(t)
-	r := clitest.Run(t, "", "kv", "export", "typo/", "-o", filepath.Join(t.TempDir(), "keys.json"))
-	if r.Status != 0 || !strings.Contains(r.Err, `no key that begins with "typo/"`) {
-		t.Errorf("%+v", r)
-	}
-}
-
 func TestRestore_CallsABackupABackup(t *testing.T) {
 	l := clitest.NewNode(t)
 	l.Start()

@@ -82,7 +82,8 @@ that it had before its first selected change, unless it has also had a change
 since then that is not selected.
 
 All other keys that differ are conflicts, and are kept unless you give --force.
-Locked keys are always kept.
+Locked keys are always kept. An undo by time or author that would empty the
+prefix needs --allow mass-delete.
 
 Exit status: 0 on success, 1 if conflicts remain or the request was rejected, 2
 if the undo was interrupted or --journaled or --await was not satisfied.`,
@@ -194,6 +195,9 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 			return err
 		}
 		effects = f.undoEffects(cmd.Context(), c, prefix, pinned(o, plan))
+		if o.FirstRevision > 0 && o.Author == "" { // The command names the writes that have created the keys.
+			review.Accept(cmd, command.EffectMassDelete)
+		}
 	}
 
 	if sum.Changes() > 0 {

@@ -78,9 +78,6 @@ func printSelection(cmd *cobra.Command, p command.UndoPlan) {
 	}
 	cmd.PrintErrf("undoing the changes%s in revisions %d to %d, from %s\n", by, p.Selection.First, p.Selection.Last, p.Source)
 	unbounded := len(cliutil.GivenFlags(cmd, "at", "to", "rev", "change", "first-rev", "since")) == 0
-	if unbounded {
-		cliutil.Warner(cmd)("the range has no start, so this selects all of the author's changes, not only the latest; --since or --first-rev sets a start")
-	}
 	if unbounded && p.Source == command.SourceHistory && p.Selection.First > 2 {
 		cmd.PrintErrln("note: older history has been compacted; to select earlier changes from the backup, add --since or --first-rev")
 	}

@@ -66,15 +66,3 @@ func TestUndo_DoesNotCallARecreatedKeyReverted(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 }
-
-func TestUndo_WarnsOfAnAuthorWithoutARange(t *testing.T) {
-	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "a")
-	clitest.Succeed(t, "kv", "put", "a", "2", "--reason", "deploy")
-	const warning = "not only the latest"
-	if r := clitest.Succeed(t, "undo", "a", "--author", "reason:deploy", "--dry-run"); !strings.Contains(r.Err, warning) {
-		t.Errorf("without a range: %+v", r)
-	}
-	if r := clitest.Succeed(t, "undo", "a", "--author", "reason:deploy", "--first-rev", "2", "--dry-run"); strings.Contains(r.Err, warning) {
-		t.Errorf("with a range: %+v", r)
-	}
-}

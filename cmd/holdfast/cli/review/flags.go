@@ -38,6 +38,11 @@ func AcceptWith(cmd *cobra.Command, flag string, kinds ...command.EffectKind) {
 	allowOf(cmd).byFlag[flag] = kinds
 }
 
+// Accept makes cmd accept a kind that its arguments state.
+func Accept(cmd *cobra.Command, kind command.EffectKind) {
+	allowOf(cmd).kinds = allowOf(cmd).kinds.With(kind)
+}
+
 func allowOf(cmd *cobra.Command) *allowValue { return cmd.Flags().Lookup("allow").Value.(*allowValue) }
 
 // Allowed returns the kinds that the flags of cmd accept. Scripts pass --yes everywhere, so no command lists it with a kind.
