@@ -218,7 +218,8 @@ func (c *chunk) command() command.Command {
 
 // nextIsFull reports whether the chunk that is being filled has reached its limit.
 func (up *upload) nextIsFull() bool {
-	return int(up.next.count) >= up.limit.Keys || up.next.bytes >= up.limit.Bytes
+	size := keyplan.Size{Keys: int(up.next.count), Bytes: up.next.bytes}
+	return size.Reaches(up.limit)
 }
 
 // add appends a record. A repeated key replaces the earlier record, because the last write would

@@ -21,9 +21,10 @@ const conditionsTimeout = 3 * time.Second
 // A voter whose disk is down cannot learn from Raft whether writes work elsewhere, so it asks the other voters.
 func (n *Node) AskConditions(ctx context.Context, passive bool) (command.Conditions, error) {
 	list, err := n.askLeader(ctx, passive)
-	isDisabledVoter := n.Disk().State.Down() && n.stack.Cluster.Votes()
+	disk := n.Disk().State
+	isDisabledVoter := disk.Down() && n.stack.Cluster.Votes()
 	if err != nil && ctx.Err() == nil && isDisabledVoter && !n.othersHaveMajority(ctx) {
-		c := condition.WritesFail.At(condition.Cluster, "the disk of %s has %s, and too few of the other voters work", n.env.Cfg.Self.Name, n.Disk().State)
+		c := condition.WritesFail.At(condition.Cluster, "the disk of %s has %s, and too few of the other voters work", n.env.Cfg.Self.Name, disk)
 		return command.Conditions{Partial: true, Conditions: []command.Condition{c}}, nil
 	}
 	return list, err

@@ -27,11 +27,6 @@ type SitePolicyChange struct {
 	Follows *[]string `json:",omitempty"`
 }
 
-// IsEmpty reports whether the change names no field.
-func (c *SitePolicyChange) IsEmpty() bool {
-	return *c == SitePolicyChange{Site: c.Site}
-}
-
 // Apply returns the policy that results from changing base, which may be nil. A field that the
 // change sets also clears the fields of base that would make it ineffective. ReadOnly and NoKeys
 // keep the prefixes, so that clearing them restores the earlier limits.
@@ -77,7 +72,7 @@ func (c *SitePolicyChange) NamesWrites() bool {
 func (c *SitePolicyChange) Overridden(before SitePolicies, sites SiteLabels) map[string]string {
 	changes := func(p *SitePolicy) bool { return p == nil || c.Apply(p).Describe("") != p.Describe("") }
 	switch {
-	case c == nil:
+	case c == nil, IsSiteName(c.Site): // No policy takes precedence over that of one site.
 		return nil
 	case valueOr(c.ReadOnly, false): // a freeze is checked even if it is repeated
 	case c.Site == "*" && valueOr(c.NoKeys, false), !changes(before.Named(c.Site)):
@@ -92,7 +87,7 @@ func (c *SitePolicyChange) Overridden(before SitePolicies, sites SiteLabels) map
 	}
 	for _, site := range names {
 		labels := sites[site]
-		if p := after.Select(site, labels); !IsSiteName(c.Site) && SelectsSite(c.Site, site, labels) && p.Site != c.Site && changes(p) {
+		if p := after.Select(site, labels); SelectsSite(c.Site, site, labels) && p.Site != c.Site && changes(p) {
 			overridden[site] = p.Site
 		}
 	}

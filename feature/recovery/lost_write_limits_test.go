@@ -82,12 +82,12 @@ func TestDiskRevert_KeepsWriteLimitsUnderAPolicyThatPrecedesTheReport(t *testing
 				n1.Limit("sh*", "key", "other")
 				shop := w.StartEdge("shop", n1)
 				revertDisks(w, n1, func() { changePolicy(n1, "sh*", c.lost) })
-				if !c.early.IsEmpty() {
+				if c.early != (change{}) {
 					changePolicy(n1, "shop", c.early)
 				}
 				w.Heal()
 				time.Sleep(2 * time.Minute)
-				if !c.lift.IsEmpty() {
+				if c.lift != (change{}) {
 					expectReadOnly(shop, true)
 					if _, list := n1.Request(http.MethodGet, "/v1/operator/lost-security", "", "", ""); strings.Contains(list, `"KeyLimited":["shop"]`) != (c.lost.Prefixes != nil) {
 						w.Errorf("got the list %s", list)

@@ -30,7 +30,8 @@ func takeNames(top, base []command.Record, prefix string, keepCase bool) (ambigu
 		names := map[string][]string{}
 		for _, r := range records {
 			if r.Key != "" && !strings.HasSuffix(r.Key, "/") {
-				names[variable(r.Key)] = append(names[variable(r.Key)], r.Key)
+				v := variable(r.Key)
+				names[v] = append(names[v], r.Key)
 			}
 		}
 		return names

@@ -133,7 +133,7 @@ func planSitePolicy(meter *gainMeter, name string, change *command.SitePolicyCha
 
 	var bases []*command.SitePolicy
 	switch {
-	case change != nil && change.IsEmpty():
+	case change != nil && *change == command.SitePolicyChange{Site: name}:
 		err = checkSitePolicy(v, change.Apply(nil)) // says what a policy needs
 	case change != nil:
 		bases = before.Bases(name, sites)
@@ -149,8 +149,9 @@ func planSitePolicy(meter *gainMeter, name string, change *command.SitePolicyCha
 	case before.Named(name) == nil:
 		err = errNoSuchPolicy(before.Select(name, sites[name]))
 	}
-	after := before.With(name, plan.Policy).Followed(sites)
-	plan.followers = followerChanges(before.With(name, plan.Policy), after)
+	changed := before.With(name, plan.Policy)
+	after := changed.Followed(sites)
+	plan.followers = followerChanges(changed, after)
 	if err == nil {
 		err = checkMembersKeepAllKeys(v, name, before, after, sites)
 	}
@@ -200,8 +201,9 @@ func planSitePolicy(meter *gainMeter, name string, change *command.SitePolicyCha
 		if wider != nil {
 			plan.Wider = append(plan.Wider, *wider)
 			gained.keys = gained.keys || !was.Subset(site).Includes(is.Subset(site))
-			isThawed := change != nil && site == name // and has only gone back to the policy that it followed
-			gained.byLabel = gained.byLabel || byLabel(was) || (byLabel(is) && !isThawed)
+			// If a change leaves a site without settings of its own, the site was already following the label's policy.
+			changesOwnPolicy := change != nil && site == name
+			gained.byLabel = gained.byLabel || byLabel(was) || (byLabel(is) && !changesOwnPolicy)
 		}
 	}
 

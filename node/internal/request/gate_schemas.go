@@ -22,7 +22,7 @@ var errSchemasChanging error = command.ErrBusy.With("a schema is being changed, 
 // A change of schemas instead makes the version even, and waits for the writes in flight.
 func (a *admission) awaitSchemas() error {
 	w, changes := &a.w, command.ChangesSchemas(a.w.Command)
-	if !changes && !hasValues(w.Command) {
+	if !changes && !needsSchemas(w.Command) {
 		return nil
 	}
 	if w.Term == 0 {
@@ -50,8 +50,8 @@ func (a *admission) awaitSchemas() error {
 	}
 }
 
-// hasValues reports whether c has an operation to which a schema can apply.
-func hasValues(c command.Command) bool {
+// needsSchemas reports whether c has an operation to which a schema can apply.
+func needsSchemas(c command.Command) bool {
 	for range command.DocumentOps(c) {
 		return true
 	}

@@ -94,8 +94,7 @@ func checkMisspelledSafeguards(flags *pflag.FlagSet) error {
 		}
 		name = strings.NewReplacer("-enabled", "", "-enable", "", "enable-", "", "use-", "").Replace(name)
 		for _, safeguard := range []string{"acl", "allow-clients", "allow-nodes", "audit-log", "client-ca", "require-tls", "tls"} {
-			if !flags.Changed(safeguard) && strings.HasPrefix(name, safeguard[:2]) &&
-				(name == safeguard || cliutil.DidYouMean(name, []string{safeguard}, "", "") != "") {
+			if !flags.Changed(safeguard) && strings.HasPrefix(name, safeguard[:2]) && cliutil.DidYouMean(name, []string{safeguard}, "", "") != "" {
 				return problem.New("did you mean "+cliutil.EnvName(safeguard)+"?", "%s is not a setting, and has no effect", variable)
 			}
 		}

@@ -1,7 +1,6 @@
 package cliutil
 
 import (
-	"cmp"
 	"io"
 	"os"
 	"strings"
@@ -75,9 +74,4 @@ func (l *lineReader) Read(p []byte) (int, error) {
 	n, err := l.r.Read(p[:min(1, len(p))])
 	l.ended = n > 0 && p[0] == '\n'
 	return n, err
-}
-
-// EmptySource returns the error of a command that finds no keys to pass on, as after a prefix has been renamed.
-func EmptySource(prefix string) error {
-	return problem.New("check the prefix and the token, or add --allow-empty", "found no keys under %q", cmp.Or(prefix, "/"))
 }

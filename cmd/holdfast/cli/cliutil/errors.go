@@ -1,6 +1,7 @@
 package cliutil
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -271,4 +272,9 @@ func IsUnreadable(err error) bool {
 func HasNoACLs(err error) bool {
 	e, ok := errors.AsType[*client.Error](err)
 	return ok && (e.Status == http.StatusUnauthorized || e.Status == http.StatusNotFound)
+}
+
+// EmptySource returns the error of a command that finds no keys to pass on, as after a prefix has been renamed.
+func EmptySource(prefix string) error {
+	return problem.New("check the prefix and the token, or add --allow-empty", "found no keys under %q", cmp.Or(prefix, "/"))
 }

@@ -180,6 +180,17 @@ func SuggestStale(cmd *cobra.Command, err error) error {
 	return problem.New("to read this node's replica, which may be out of date, "+how, "%w", cliutil.Reword(cliutil.Explain(err), err))
 }
 
+// ReportListing is like Report for a listing of prefix. It also warns of an incomplete mirror, and calls CheckEmptyListing if the
+// listing is empty.
+func (f *ReadFlags) ReportListing(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, prefix string, meta client.Meta, isEmpty bool) error {
+	f.Report(cmd.ErrOrStderr(), meta)
+	WarnOfPartialMirror(cmd, conn, c, prefix, meta)
+	if !isEmpty {
+		return nil
+	}
+	return CheckEmptyListing(cmd, conn, c, prefix, meta)
+}
+
 // CheckEmptyListing returns an error if a listing of prefix that has returned meta may be empty only because ACLs hide the keys.
 // A node never tells a client without a token that it has filtered a response, so the rules decide for such a client.
 func CheckEmptyListing(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, prefix string, meta client.Meta) error {

@@ -189,7 +189,7 @@ func (e *keyEdit) write(ctx context.Context, value []byte, opts []client.WriteOp
 		flags := now.Flags
 		if document.HasType(flags) {
 			if value, flags, err = document.Fit(now, value); err != nil {
-				return client.Meta{}, problem.New("your text is in "+e.file+"; "+cliutil.Remedy(errMisfit(err)), "nothing was written, because %w", err)
+				return client.Meta{}, problem.New("your text is in "+e.file+"; "+misfitRemedy, "nothing was written, because %w", err)
 			}
 		}
 		ok, meta, err := e.c.Put(ctx, now.Key, value,

@@ -202,12 +202,8 @@ func printKeys(
 		if err != nil {
 			return err
 		}
-		reads.Report(cmd.ErrOrStderr(), meta)
-		consistency.WarnOfPartialMirror(cmd, conn, c, prefix, meta)
-		if n == 0 {
-			if err := consistency.CheckEmptyListing(cmd, conn, c, prefix, meta); err != nil {
-				return err
-			}
+		if err := reads.ReportListing(cmd, conn, c, prefix, meta, n == 0); err != nil {
+			return err
 		}
 		_, err = fmt.Fprintln(cmd.OutOrStdout(), n)
 		return err
@@ -221,12 +217,8 @@ func printKeys(
 		return err
 	}
 
-	reads.Report(cmd.ErrOrStderr(), meta)
-	consistency.WarnOfPartialMirror(cmd, conn, c, prefix, meta)
-	if len(keys) == 0 {
-		if err := consistency.CheckEmptyListing(cmd, conn, c, prefix, meta); err != nil {
-			return err
-		}
+	if err := reads.ReportListing(cmd, conn, c, prefix, meta, len(keys) == 0); err != nil {
+		return err
 	}
 
 	if count {
@@ -257,12 +249,8 @@ func printRecords(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, reads
 	if err != nil {
 		return err
 	}
-	reads.Report(cmd.ErrOrStderr(), meta)
-	consistency.WarnOfPartialMirror(cmd, conn, c, prefix, meta)
-	if len(records) == 0 {
-		if err := consistency.CheckEmptyListing(cmd, conn, c, prefix, meta); err != nil {
-			return err
-		}
+	if err := reads.ReportListing(cmd, conn, c, prefix, meta, len(records) == 0); err != nil {
+		return err
 	}
 	if conn.JSON {
 		return writeListing(cmd, conn, c, prefix, meta, display.EntriesOf(records))

@@ -133,7 +133,7 @@ func (p *keyPut) run(flags uint64) (bool, client.Meta, error) {
 		case attempt == 0 && (err != nil || isOutdated): // The replica may be behind.
 			continue
 		case err != nil && !isOutdated:
-			return false, client.Meta{}, errMisfit(err)
+			return false, client.Meta{}, problem.New(misfitRemedy, "nothing was written, because %w", err)
 		case p.cas != nil, attempt >= maxTypedAttempts,
 			attempt > 0 && !document.HasType(old.Flags) && !document.LooksTyped(string(bytes.TrimSpace(value))):
 			return p.write(value, flags, p.cas)
@@ -148,11 +148,9 @@ func (p *keyPut) run(flags uint64) (bool, client.Meta, error) {
 	}
 }
 
-// errMisfit returns the refusal for an error of document.Fit.
-func errMisfit(err error) error {
-	return problem.New(fmt.Sprintf("correct the value, or change the type: holdfast kv put --flags 0 stores a string, and --flags %d a number, a Boolean or null",
-		document.PlainFlags), "nothing was written, because %w", err)
-}
+// misfitRemedy is the advice for a value that does not fit the type of its key.
+var misfitRemedy = fmt.Sprintf("correct the value, or change the type: holdfast kv put --flags 0 stores a string, and --flags %d a number, a Boolean or null",
+	document.PlainFlags)
 
 func (p *keyPut) write(value []byte, flags uint64, cas *uint64) (bool, client.Meta, error) {
 	opts := append(slices.Clone(p.opts), client.Flags(flags))

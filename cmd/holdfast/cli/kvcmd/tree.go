@@ -82,12 +82,8 @@ separated by slashes.`,
 				root.add(key, nil, depth)
 			}
 
-			reads.Report(cmd.ErrOrStderr(), meta)
-			consistency.WarnOfPartialMirror(cmd, conn, c, prefix, meta)
-			if root.Keys == 0 {
-				if err := consistency.CheckEmptyListing(cmd, conn, c, prefix, meta); err != nil {
-					return err
-				}
+			if err := reads.ReportListing(cmd, conn, c, prefix, meta, root.Keys == 0); err != nil {
+				return err
 			}
 
 			if conn.JSON {
