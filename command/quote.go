@@ -13,7 +13,7 @@ func Quote(text string) string {
 	const escaped, letters = "\a\b\f\n\r\t\v\"\\", `abfnrtv"\`
 	b := append(make([]byte, 0, len(text)+2), '"')
 	for text != "" {
-		var r rune // The check of what the state machine may format needs the type.
+		var r rune // The determinism test cannot infer the type of a library's result.
 		r, size := utf8.DecodeRuneInString(text)
 		bounds, _ := slices.BinarySearch(printableBounds[:], r+1)
 		switch i := strings.IndexByte(escaped, text[0]); {

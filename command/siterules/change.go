@@ -23,7 +23,8 @@ type SitePolicyChange struct {
 	HistoryAge    *string   `json:",omitempty"`
 	// Replace clears the fields that are nil.
 	Replace bool `json:",omitempty"`
-	// Follows lets a client send back a policy that it has read. These fields keep following unless their values differ.
+	// Follows lets a client send back a policy that it has read. The fields that it lists keep following the site's
+	// pattern or label, unless the change gives them new values.
 	Follows *[]string `json:",omitempty"`
 }
 

@@ -92,7 +92,7 @@ func (c *SitePolicyChange) ApplyToSite(all SitePolicies, labels Labels) *SitePol
 		case fieldHistoryAge:
 			named, changed = c.HistoryAge != nil, p.HistoryAge != old.HistoryAge
 		}
-		// A switch that is off again must not exempt the site from the next freeze of its pattern.
+		// Once ReadOnly or NoKeys is cleared, it follows again, so that setting it for the pattern also reaches this site.
 		untouched := !changed && (!named || slices.Contains(echoed, field))
 		if off || (untouched && slices.Contains(follows, field)) {
 			p.Follows = append(p.Follows, field)

@@ -39,7 +39,8 @@ func declare(k Kind) *Kind {
 	return &k
 }
 
-// Areas lists the values of Kind.Area, with the one that says whether writes work first, and then likely causes before their effects.
+// Areas lists the values of Kind.Area in the order in which conditions are shown. Quorum is first, because it says whether
+// writes work. After it, likely causes precede their effects.
 var Areas = []string{
 	"quorum", "settings", "disks", "certificates", "ports", "links", "limits", "clocks",
 	"members", "copies", "lag", "locks", "access", "versions", "backups", "jobs", "rollouts",

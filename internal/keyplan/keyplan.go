@@ -34,7 +34,8 @@ func Check(seen *command.Record) command.TxnOp {
 // Size is the size of a batch, or the limit of that size.
 type Size struct{ Keys, Bytes int }
 
-// Deploy is the limit of a deploy. Whatever passes keys on takes that much in one revision, so that no reader sees half of one.
+// Deploy is the limit of a deploy. Copies, mirrors and undos write up to this size in one revision, so that no reader
+// sees half of a deploy.
 var Deploy = Size{Keys: command.MaxDeployKeys, Bytes: command.MaxDeployBytes}
 
 // Add counts one more key, which takes the given number of bytes.

@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
-// takeNames renames the keys of the layer top, which has the given prefix, to those of base that become the same variable.
-// It returns an error for a key that may not be meant as that override, and keeps its name.
+// takeNames gives each key of the layer top the name of the key in base that becomes the same environment variable. If several
+// keys share a variable, it renames none of them, and returns an error. prefix is the layer's prefix, for that error.
 func takeNames(top, base []command.Record, prefix string, keepCase bool) (ambiguity error) {
 	variable := func(name string) string {
 		return strings.Map(func(r rune) rune {

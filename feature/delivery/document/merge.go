@@ -22,7 +22,7 @@ type Layer struct {
 // ones by the rules of Superseded and Inherit, and ignores the empty entries that Emptied describes.
 //
 // A key also overrides an earlier one that becomes the same variable, as DB_PORT and db.port do with db/port, and takes its
-// name. keepCase tells those apart that differ in case. The error names two such keys if that meaning is in doubt.
+// name. With keepCase, names that differ in case are different variables. Merge returns an error if it is unclear which key is overridden.
 func Merge(layers []Layer, keepCase bool) (_ []Layer, ambiguity error) {
 	var merged []command.Record // without their prefixes
 	owners, result := map[string]int{}, make([]Layer, len(layers))
@@ -65,7 +65,7 @@ func Superseded(loaded, stored []command.Record, prefix string) map[string]bool 
 }
 
 // Inherit returns the loaded keys, of which those without a type have taken the type of the stored key, if their value fits it.
-// The error is that of [Fit] for the first one that does not.
+// The error names the first key whose value does not fit its stored type.
 func Inherit(loaded, stored []command.Record, prefix string) ([]command.Record, error) {
 	return newOverlay(loaded, stored, prefix).inherit()
 }

@@ -107,7 +107,8 @@ func (d *round) give(r *record, site string) (*step, error) {
 	return st, err
 }
 
-// validate checks the result of ops against the schemas. The leader's gate would check the values anew for each site.
+// validate checks the result of ops against the schemas. Validating here checks each value once, whereas the
+// leader's write gate would check it again for every site.
 func (s *state) validate(ops []command.TxnOp) error {
 	write := &command.Txn{Ops: ops}
 	documents, err := s.schemas.DocumentsAfter(s.view, write)

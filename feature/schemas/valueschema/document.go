@@ -21,7 +21,7 @@ var errNoDocumentTurn = command.ErrBusy.With("timed out waiting for other writes
 
 // Document is a copy of the keys that one schema describes.
 type Document struct {
-	// Prefix is that of the schema, with a site's name in place of {site}.
+	// Prefix is the schema's prefix, in which {site} is replaced with the name of a site.
 	Prefix string
 
 	schema  *entry

@@ -345,7 +345,7 @@ func (s *Source) Spool(cmd *cobra.Command) error {
 	return err
 }
 
-// SpoolOutput returns a temporary file that holds what write produces.
+// SpoolOutput calls write with a temporary file, and returns that file for reading.
 func SpoolOutput(write func(io.Writer) error) (*Source, error) {
 	f, err := os.CreateTemp("", "holdfast-*")
 	if err != nil {

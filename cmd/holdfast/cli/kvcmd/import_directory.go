@@ -30,7 +30,7 @@ func openImport(cmd *cobra.Command, path, prefix string, filter keydir.Filter, e
 		}
 		return in, err
 	case !strings.HasSuffix(prefix, "/"):
-		return nil, problem.New("add one, such as --prefix images/", "a directory needs a prefix that ends with a slash")
+		return nil, problem.New("give a prefix, as in --prefix images/", "a directory needs a prefix that ends with a slash")
 	}
 	if err := filter.Validate(); err != nil {
 		return nil, err

@@ -74,7 +74,7 @@ func runLocked(cmd *cobra.Command, l *client.Lock, j job) error {
 	// Signal all descendants, not just the child. Otherwise the processes that a script started
 	// would keep running alongside the next lock holder.
 	child.Cancel = func() error {
-		j.stopper.child.Store(int64(child.Process.Pid))
+		j.stopper.child.Store(int64(child.Process.Pid)) // This function may run before Start has returned.
 		j.stopper.begin()
 		relay.Terminate()
 		return nil

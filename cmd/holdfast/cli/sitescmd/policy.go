@@ -33,8 +33,9 @@ matches any text, or a label such as region=north. The leader enforces the polic
 with or without ACLs. The home site is never restricted.
 
 The command changes only the settings whose flags you give, unless you use
---replace. The other settings of one site keep following its pattern or label.
-A new policy for a pattern or label starts as a copy of the one that applied.
+--replace. A single site still takes its other settings from its pattern or
+label, including later changes. A new policy for a pattern or label starts as a
+copy of the policy that applied to its sites.
 
 With --prefix, the site's edges hold only the keys under those prefixes. The site
 can then change only those keys, unless --read-only or --write-prefix says
