@@ -249,8 +249,8 @@ func TestImport_FailsWhenStalled(t *testing.T) {
 }
 
 func TestExport_ReadsOnlyCompleteCompactLists(t *testing.T) {
-	list := compact.AppendRecord(nil, &command.Record{Key: "a", Flags: 1, Value: []byte("x"), TTL: time.Second, Session: command.EphemeralSession})
-	list = compact.AppendEnd(compact.AppendRecord(list, &command.Record{Key: "b", Session: command.UnknownSession}))
+	list := compact.AppendRecord(nil, &command.Record{Key: "a", Flags: 1, Value: []byte("x"), TTL: time.Second, Session: command.EphemeralSession}, nil)
+	list = compact.AppendEnd(compact.AppendRecord(list, &command.Record{Key: "b", Session: command.UnknownSession}, nil))
 	want := []Pair{{Key: "a", Flags: 1, Value: []byte("x"), TTL: "1s", Ephemeral: true}, {Key: "b", Value: []byte{}, MaybeEphemeral: true}}
 	var got []Pair
 	collect := func(p Pair) error { got = append(got, p); return nil }

@@ -301,6 +301,8 @@ type Meta struct {
 	UncheckedSites string
 	// EmptySites is a comma-separated list of the first 20 selected sites that have labels but no nodes.
 	EmptySites string
+	// More reports that the Limit option has left out results.
+	More bool
 	// Held reports that an edge has limited a listing to the keys that it holds; see the Held option.
 	Held bool
 	// Edge reports that the responding node is an edge. It is set only by Sites, Edges,
@@ -317,6 +319,7 @@ type Meta struct {
 	history   uint64 // the number of times that the node has replaced its history
 	// statesHistory is set for every listing of a node from command.MinProtocol on.
 	statesHistory bool
+	statesOrder   bool // the node has applied Before and Reverse
 
 	nth          int  // with Address, the serverID
 	stranded     bool // see package heartbeat

@@ -30,7 +30,7 @@ func (c *Client) Deploy(ctx context.Context, prefix string, d DeployRequest, opt
 	if r.path, err = keyPath("/v1/deploy/", "prefix", prefix); err != nil {
 		return meta, err
 	}
-	if err := d.CheckSize(prefix); err != nil {
+	if err := d.CheckSize(prefix); err != nil && !d.Prune { // Only the node knows which keys a prune changes.
 		return meta, err
 	}
 	for _, k := range d.Keys { // JSON would replace the bytes that are not UTF-8.

@@ -80,6 +80,14 @@ func (e *Error) fromProxy() bool {
 // hintTooOld is the remedy for a node that lacks something which all nodes have from command.MinProtocol on.
 const hintTooOld = "the node is too old for this client; upgrade it, or use another node"
 
+// tooOldError returns the error for a successful response that shows the node to lack something.
+func tooOldError(m Meta, message string) error {
+	return &Error{
+		Address: m.Address, Status: http.StatusBadRequest, Code: command.ErrCommandLevel.Code, sentinel: command.ErrCommandLevel,
+		Message: message, Hint: hintTooOld,
+	}
+}
+
 // lacksRoute reports whether a node does not know the request's path or method.
 func (e *Error) lacksRoute() bool { return e.Code == "unknown_path" || e.Code == "method_not_allowed" }
 

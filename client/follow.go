@@ -68,7 +68,7 @@ func (l *Listing) Confirm(ctx context.Context) error {
 //
 // Follow lists the prefix once, and then fetches only the changes. It lists the prefix again after a
 // failure or a change of rights, if history lacks the changes or has more of them than there are keys,
-// and each time if it has the option [Held].
+// and each time if it has an option such as [Held] or [Limit].
 //
 // Follow leaves a node that is cut off if another server is fresher, and otherwise uses that node's
 // replica, unless [Consistent] or [MaxStale] forbids it. Config.OnHealth reports this. A listing is
@@ -83,7 +83,7 @@ func (c *Client) Follow(ctx context.Context, prefix string, fn func(*Listing) er
 		return errors.New("the options AtRevision and Block cannot be used with Follow")
 	}
 
-	f := &listTracker{tracker: c.newTracker(prefix, q), selects: q.Has("held") || q.Has("limit")}
+	f := &listTracker{tracker: c.newTracker(prefix, q), selects: slices.ContainsFunc([]string{"held", "limit", "after", "before", "reverse"}, q.Has)}
 	defer f.close()
 	local := slices.Clip(opts)
 	if isDefaultMode(q) {
@@ -198,10 +198,7 @@ func (f *listTracker) next(ctx context.Context, opts ...ReadOption) (*Listing, e
 	case err != nil || f.selects:
 		return l, err
 	case !l.Meta.statesHistory: // the replica would miss a replaced history
-		return nil, &Error{
-			Address: l.Meta.Address, Status: http.StatusBadRequest, Code: command.ErrCommandLevel.Code, sentinel: command.ErrCommandLevel,
-			Message: "the node does not state its history with a listing", Hint: hintTooOld,
-		}
+		return nil, tooOldError(l.Meta, "the node does not state its history with a listing")
 	}
 	r := &prefixReplica{revision: l.Meta.Applied, cluster: l.Meta.cluster, rules: l.Meta.rules, last: l.Meta}
 	for _, record := range l.Records {

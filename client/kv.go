@@ -29,9 +29,9 @@ func (c *Client) Get(ctx context.Context, key string, opts ...ReadOption) (comma
 	return records[0], meta, nil
 }
 
-// List returns the records of all keys that start with prefix, sorted by key in byte order. If no
-// key matches, it returns an empty slice and a nil error. Use [Client.Export] to stream a large
-// prefix instead of holding it in memory.
+// List returns the records of all keys that start with prefix, sorted by key in byte order. The options
+// [After], [Before], [Reverse] and [Limit] select a part of them. If no key matches, it returns an empty
+// slice and a nil error. Use [Client.Export] to stream a large prefix instead of holding it in memory.
 func (c *Client) List(ctx context.Context, prefix string, opts ...ReadOption) ([]command.Record, Meta, error) {
 	o := read(opts)
 	o.query.Set("recurse", "")
@@ -51,8 +51,8 @@ func (c *Client) List(ctx context.Context, prefix string, opts ...ReadOption) ([
 	return records, a.meta, nil
 }
 
-// Keys returns all keys that start with prefix, in ascending order. If no key matches, it returns
-// no keys and a nil error.
+// Keys returns all keys that start with prefix, in the order of [Client.List] and with its options. If no
+// key matches, it returns no keys and a nil error.
 //
 // If separator is not empty, each key is truncated after the first separator that follows the
 // prefix, and duplicates are removed. With the separator "/", this lists one level of a directory
@@ -97,7 +97,18 @@ func (c *Client) doRead(ctx context.Context, r request, v any) (responseInfo, er
 	if missing := notFoundMeta(err); missing != nil {
 		return responseInfo{meta: *missing}, command.ErrKeyNotFound
 	}
+	if err == nil {
+		err = checkOrder(r, a.meta)
+	}
 	return a, err
+}
+
+// checkOrder returns an error if a node has ignored the option Before or Reverse.
+func checkOrder(r request, m Meta) error {
+	if m.statesOrder || !(r.query.Has("before") || r.query.Has("reverse")) {
+		return nil
+	}
+	return tooOldError(m, "the node cannot list a range or in reverse")
 }
 
 // Put stores value under key and reports whether it did. It returns false and a nil error if the

@@ -77,6 +77,10 @@ func parseFields(s server, fields multiplex.Fields) (a responseInfo) {
 			m.EmptySites = value
 		case "X-Holdfast-Excluded-Sites":
 			m.ExcludedSites = value
+		case "X-Holdfast-More":
+			m.More = true
+		case "X-Holdfast-Order":
+			m.statesOrder = true
 		case "X-Holdfast-Held":
 			m.Held = value == "true"
 		case heartbeat.HeaderStranded:

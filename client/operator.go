@@ -65,6 +65,17 @@ func (c *Client) PromoteSite(ctx context.Context, site, confirm string, force bo
 	return call[command.PromotionPlan](ctx, c, r)
 }
 
+// Compaction is the result of [Client.Compact].
+type Compaction = command.Compaction
+
+// Compact drops the history before a revision on every member and edge, or all history if revision is 0. The cluster
+// refuses if a site or a journal still needs that history, unless the context accepts that effect; see [AllowEffects].
+func (c *Client) Compact(ctx context.Context, revision uint64) (Compaction, Meta, error) {
+	r := request{method: http.MethodPost, path: "/v1/operator/compact", write: true, wait: 20 * time.Second} // the node waits for sites and journals
+	r.query.SetNonZero("rev", revision)
+	return call[Compaction](ctx, c, r)
+}
+
 // AdvanceRevision makes revisions, and thereby fencing tokens, jump far above both the current revision
 // and after, which may be 0. It returns the new revision. Use it after the disks of all voters were rolled
 // back. Keys and history are kept, and no locks are granted until an operator ends the pause; see [Client.SetLockPause].

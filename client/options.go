@@ -258,7 +258,30 @@ func (o writeOptions) request(method string, body []byte) request {
 // newIdempotencyKey returns a unique random key.
 func newIdempotencyKey() string { return rand.Text() }
 
-// Limit makes [Client.List] and [Client.Keys] return only the first n results.
+// Limit makes [Client.List], [Client.Keys] and [Client.Search] return only the first n results. Meta.More reports whether
+// there are more. To get the next page, pass the last key to [After], or to [Before] in a [Reverse] listing, and read the
+// same revision with [AtRevision].
 func Limit(n int) ReadOption {
 	return func(o *readOptions) { o.query.Set("limit", strconv.Itoa(n)) }
+}
+
+// After limits a listing to the keys that are greater than key in byte order. An empty key is no limit.
+func After(key string) ReadOption {
+	return func(o *readOptions) { o.query.SetNonEmpty("after", key) }
+}
+
+// Before limits a listing to the keys that are less than key in byte order. An empty key is no limit.
+func Before(key string) ReadOption {
+	return func(o *readOptions) { o.query.SetNonEmpty("before", key) }
+}
+
+// Reverse makes a listing begin with its greatest key.
+func Reverse() ReadOption {
+	return func(o *readOptions) { o.query.Set("reverse", "") }
+}
+
+// Progress makes [Client.Watch] deliver an [OpSync] event after the last change of each revision, so that a program can apply
+// a transaction or a deploy as a whole.
+func Progress() ReadOption {
+	return func(o *readOptions) { o.query.Set("progress", "") }
 }

@@ -79,6 +79,7 @@ const (
 	EffectWeakenBackup = command.EffectWeakenBackup // makes the backup or a journal protect less
 	EffectLockOut      = command.EffectLockOut      // takes access from administrators, tokens or nodes
 	EffectMismatch     = command.EffectMismatch     // replaces data from another cluster, root or prefix
+	EffectResync       = command.EffectResync       // makes sites fetch or compare all their keys
 )
 
 // BulkChange describes a change of many keys. See [Client.PlanKeys].

@@ -177,7 +177,7 @@ func TestMultiplexing_DoesNotReadLargeValuesTwice(t *testing.T) {
 			return
 		}
 		w.Header().Set("Content-Type", compact.ContentType)
-		_, _ = w.Write(compact.AppendEnd(compact.AppendRecord(nil, &command.Record{Key: "k", Value: make([]byte, size.Load())})))
+		_, _ = w.Write(compact.AppendEnd(compact.AppendRecord(nil, &command.Record{Key: "k", Value: make([]byte, size.Load())}, nil)))
 	}}
 	c := connect(t, serve(t, s.ServeHTTP))
 	defer c.Close()
@@ -202,7 +202,7 @@ func TestList_DiscardsTheRecordsOfAnInterruptedResponse(t *testing.T) {
 	var list []byte
 	for i, size := range []int{1, 700_000, 700_000, 3 << 20, 5, 1 << 20, 9} {
 		want = append(want, command.Record{Key: fmt.Sprint(i), Value: bytes.Repeat([]byte{byte(i)}, size)})
-		list = compact.AppendRecord(list, &want[i])
+		list = compact.AppendRecord(list, &want[i], nil)
 	}
 	sending := func(body []byte) string {
 		return serve(t, func(w http.ResponseWriter, _ *http.Request) {

@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// OpSync marks the end of the initial listing in a watch with Start.Init. The event describes no
-// change. Its Index is the revision at which the keys were listed.
+// OpSync marks the end of the initial listing in a watch with Start.Init, and the end of each revision in
+// a watch with [Progress]. The event describes no change. Its Index is the revision that is complete.
 const OpSync Op = "sync"
 
 // Event is an event from [Client.Watch]. It is a change to a key, unless its Op is [OpSync].
@@ -201,6 +201,11 @@ func (w *watcher) follow(ctx context.Context, s server) error {
 		return otherSubsetError(s)
 	}
 
+	if w.request.query.Has("progress") && res.Header.Get("X-Holdfast-Progress") == "" {
+		w.ended = tooOldError(meta, "the node does not mark the ends of revisions")
+		return nil
+	}
+
 	w.tracker.awaited = 0
 	dog.timer.Stop()
 	if w.leavesStale(ctx, meta) {
@@ -232,7 +237,7 @@ func (w *watcher) follow(ctx context.Context, s server) error {
 	dog.limit = heartbeatInterval + w.c.timeout
 	dog.reset()
 	r := eventReader{r: bufio.NewReaderSize(watchedReader{res.Body, dog}, quietStreamBuffer), id: w.request.lastEventID}
-	for checked := time.Now(); ; {
+	for checked, mayJoin := time.Now(), false; ; {
 		err := r.next()
 		w.connected = w.connected || r.begun
 		if err != nil {
@@ -243,7 +248,11 @@ func (w *watcher) follow(ctx context.Context, s server) error {
 		}
 
 		w.noteRightsComment(r.comment)
+		if r.name == "heartbeat" || r.name == "rights" { // The comments say the same.
+			continue
+		}
 		if len(r.data) > 0 {
+			mayJoin = true
 			// Time spent in fn does not count toward the idle timeout.
 			dog.timer.Stop()
 			if w.ended, err = w.deliver(s, &r); w.ended != nil || err != nil {
@@ -253,9 +262,12 @@ func (w *watcher) follow(ctx context.Context, s server) error {
 		}
 		w.request.lastEventID = r.id
 
-		if len(r.data) > 0 && r.r.Buffered() == 0 && !r.replaying && w.join(ctx) {
-			w.ended = errJoined
-			return nil
+		if mayJoin && r.r.Buffered() == 0 && !r.replaying {
+			mayJoin = false
+			if w.join(ctx) {
+				w.ended = errJoined
+				return nil
+			}
 		}
 
 		if w.noteStaleness(&meta, r.comment) {
@@ -267,7 +279,7 @@ func (w *watcher) follow(ctx context.Context, s server) error {
 			dog.reset()
 		}
 
-		if w.noteReplay(&r) || w.isCheckDue(time.Since(checked), len(r.data) == 0) {
+		if w.noteReplay(&r) || w.isCheckDue(time.Since(checked), r.comment != "") {
 			dog.timer.Stop()
 			if err := w.checkNode(ctx, s); err != nil || w.ended != nil {
 				return err
@@ -377,6 +389,9 @@ func (w *watcher) deliver(s server, r *eventReader) (ended, err error) {
 	}
 	if w.subset != "" {
 		e.ID += subsetSeparator + w.subset
+	}
+	if e.Op == OpSync && w.request.query.Has("progress") {
+		e.Time = w.last.time // that of the revision, so that the watch can join a shared stream here
 	}
 	w.events++
 	w.last = markOf(&e)

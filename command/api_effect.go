@@ -30,6 +30,8 @@ const (
 	EffectLockOut EffectKind = "lock-out"
 	// EffectMismatch means that data is replaced from a source that names another cluster, root or prefix.
 	EffectMismatch EffectKind = "mismatch"
+	// EffectResync means that sites cannot catch up from history, and must fetch or compare all their keys.
+	EffectResync EffectKind = "resync"
 )
 
 // EffectKinds is a set of kinds.
@@ -39,7 +41,7 @@ type EffectKinds []EffectKind
 func AllEffectKinds() EffectKinds {
 	return EffectKinds{
 		EffectMassDelete, EffectOverwrite, EffectExpose, EffectWithdraw, EffectBreakLock, EffectLifetime,
-		EffectWeakenBackup, EffectLockOut, EffectMismatch,
+		EffectWeakenBackup, EffectLockOut, EffectMismatch, EffectResync,
 	}
 }
 

@@ -86,8 +86,8 @@ type View interface {
 	// Scan calls fn for each record whose key starts with prefix and is
 	// greater than after, in ascending byte order, until fn returns false.
 	Scan(prefix, after string, fn func(Record) bool) error
-	// BorrowValues saves an allocation for each record that Get, GetAt, Scan and ScanAt return from now on.
-	// A record's value is then valid only until the view reads another record or is closed.
+	// BorrowValues saves an allocation for each result of Get, GetAt, Scan, ScanAt, ChangesAfter and ChangeAt from now on.
+	// Its value is then valid only until the view reads another one or is closed. ChangeAt leaves the results of the others valid.
 	BorrowValues()
 	// ScanKeys is like Scan, but does not read values.
 	ScanKeys(prefix, after string, fn func(key string, modifyRevision uint64) bool) error
@@ -104,12 +104,13 @@ type View interface {
 	OldestRevision() uint64
 	// GetAt is like Get, but reads the state at the given revision.
 	GetAt(key string, revision uint64) (Record, error)
-	// ScanAt is like Scan, but reads the state at the given revision.
-	ScanAt(prefix, after string, revision uint64, fn func(Record) bool) error
-	// ScanKeysAt is like ScanKeys, but reads the state at the given revision.
-	ScanKeysAt(prefix, after string, revision uint64, fn func(key string, modifyRevision uint64) bool) error
-	// ScanChangesAt is like ScanAt, but yields the change that produced each record. Values are
-	// valid until the view is closed.
+	// ScanAt calls fn for each record in a range as it was at the given revision, until fn returns false.
+	// At the view's own revision, it costs no more than Scan.
+	ScanAt(keys Range, revision uint64, fn func(Record) bool) error
+	// ScanKeysAt is like ScanAt, but does not read values.
+	ScanKeysAt(keys Range, revision uint64, fn func(key string, modifyRevision uint64) bool) error
+	// ScanChangesAt is like Scan, but yields the change that produced each record at the given revision.
+	// Values are valid until the view is closed.
 	ScanChangesAt(prefix, after string, revision uint64, fn func(Change) bool) error
 	// LineageAt returns the lineage at the given revision.
 	LineageAt(revision uint64) (Lineage, error)

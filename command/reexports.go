@@ -31,6 +31,7 @@ type (
 	Change     = keyrecord.Change
 	Subset     = keyrecord.Subset
 	Versions   = keyrecord.Versions
+	Range      = keyrecord.Range
 )
 
 // Package keyrecord documents these constants.

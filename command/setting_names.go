@@ -139,6 +139,10 @@ const SettingsOfSiteChoices = SettingsOfKeyChoices + "s/"
 // SettingAutopilot names the setting that holds an Autopilot as JSON.
 const SettingAutopilot = "autopilot"
 
+// SettingCompacted names the setting that holds the revision, in decimal, of the last compaction that an operator asked for.
+// Nothing reads it. A compaction has no revision of its own, so a node confirms one by applying this setting.
+const SettingCompacted = "compacted"
+
 // SettingAuthorities names the setting that holds an Authorities as JSON. Only a cluster with a secret has it.
 const SettingAuthorities = "authorities"
 

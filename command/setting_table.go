@@ -7,6 +7,7 @@ var settingTable = inheritRules([]SettingRules{
 	{Name: "*", Writer: ByOperator, Restore: RestoreReplaces, Edges: ToNoEdges, caching: cached},
 
 	{Name: SettingAutopilot},
+	{Name: SettingCompacted, Edges: ToAllEdges, caching: uncached},
 	{Name: SettingTLS, Restore: RestoreKeeps, rebuildTakes: requiresTLS, Edges: ToAllEdges},
 	{Name: SettingAuthorities, Restore: RestoreKeeps, rebuildTakes: anyValue},
 	{Name: SettingLockPause, Restore: RestoreDerives, Edges: ShapesCatalogs},

@@ -173,30 +173,21 @@ func TestAuditLog_RecordsLoginsAndCreatedObjects(t *testing.T) {
 	}
 }
 
-func TestExportAndSnapshot_FailWhenTokenIsRevoked(t *testing.T) {
+func TestSnapshot_FailsWhenTokenIsRevoked(t *testing.T) {
 	for how := range revocations {
-		for _, path := range []string{"/v1/bulk/", "/v1/snapshot"} {
-			s := newGuarded(t)
-			put(s.n, "a", "v")
-			secret, accessor := s.token(readAll + ` acl = "write"`)
-			var before, after error
-			around := func(send func() error) error {
-				before = send()
-				s.revoke(accessor, how)
-				after = send()
-				return nil
-			}
-			s.n.export = func(fn func(command.Record) error) error {
-				return around(func() error { return fn(command.Record{Key: "a"}) })
-			}
-			s.n.snapshotFile = func(begin func(uint64) io.Writer) error {
-				w := begin(1)
-				return around(func() error { _, err := w.Write([]byte("a")); return err })
-			}
-			ask(t, s, "GET", path, nil, "X-Consul-Token", secret)
-			if before != nil || after == nil {
-				t.Errorf("%s, %s: before %v, after %v", path, how, before, after)
-			}
+		s := newGuarded(t)
+		secret, accessor := s.token(readAll + ` acl = "write"`)
+		var before, after error
+		s.n.snapshotFile = func(begin func(uint64) io.Writer) error {
+			w := begin(1)
+			_, before = w.Write([]byte("a"))
+			s.revoke(accessor, how)
+			_, after = w.Write([]byte("a"))
+			return nil
+		}
+		ask(t, s, "GET", "/v1/snapshot", nil, "X-Consul-Token", secret)
+		if before != nil || after == nil {
+			t.Errorf("%s: before %v, after %v", how, before, after)
 		}
 	}
 }

@@ -71,7 +71,6 @@ func TestUntilEnforced_RejectsCallsOnceACLsAreOn(t *testing.T) {
 	u, errs := &requestStore{x: &Exchange{s: s}, next: n, checks: untilEnforced}, map[string]error{}
 	_, errs["Restore"] = u.Restore(t.Context(), nil)
 	_, errs["RenewSession"] = u.RenewSession(t.Context(), "id")
-	errs["Export"] = u.Export(t.Context(), "", 1, func(command.Record) error { return nil })
 	for method, err := range errs {
 		if !errors.Is(err, command.ErrNotReady) {
 			t.Errorf("%s: %v", method, err)

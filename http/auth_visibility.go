@@ -62,15 +62,12 @@ func (x *Exchange) hidesKeys(prefix string, revision uint64) (hidden bool, err e
 	prefix = who.Root + prefix
 	o := command.ReadOptions{Mode: command.ReadStale, MinRevision: revision, Held: true}
 	_, err = x.s.unguarded.Read(x.Context(), o, func(v command.View) error {
-		if v.Revision() != revision {
-			v = pastView{View: v, revision: revision}
-		}
 		// The first key that an ACL rule covers gives the result for all following keys under that
 		// rule, so this loop needs only one seek per rule.
 		hidden = false
 		for after, more := "", true; more; {
 			more = false
-			err := v.ScanKeys(prefix, after, func(key string, _ uint64) bool {
+			err := v.ScanKeysAt(command.Range{Prefix: prefix, After: after}, revision, func(key string, _ uint64) bool {
 				if hidden = !who.May(acl.Read, acl.Key, key); !hidden {
 					after, more = who.Skip(acl.Key, key)
 				}

@@ -180,7 +180,7 @@ func BenchmarkBulk(b *testing.B) {
 	var body bytes.Buffer
 	for i := range 1000 {
 		r := command.Record{Key: fmt.Sprintf("debian/package-%d/1.0", i), Value: bytes.Repeat([]byte{byte(i)}, 1500)}
-		body.Write(append(appendPair(nil, &r), '\n'))
+		body.Write(append(appendPair(nil, &r, nil), '\n'))
 	}
 	s := newTestServer(b, newInstant())
 	b.SetBytes(int64(body.Len()))

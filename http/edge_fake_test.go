@@ -92,21 +92,21 @@ func (v edgeView) KeyHistory(key string, fn func(command.Change) bool) error {
 }
 
 func (v edgeView) Scan(prefix, after string, fn func(command.Record) bool) error {
-	return v.ScanAt(prefix, after, v.Revision(), fn)
+	return v.ScanAt(command.Range{Prefix: prefix, After: after}, v.Revision(), fn)
 }
 
-func (v edgeView) ScanAt(prefix, after string, revision uint64, fn func(command.Record) bool) error {
-	return v.within(prefix, true, func() error {
-		return v.View.ScanAt(prefix, after, revision, func(r command.Record) bool { return !v.subset.Covers(r.Key) || fn(r) })
+func (v edgeView) ScanAt(keys command.Range, revision uint64, fn func(command.Record) bool) error {
+	return v.within(keys.Prefix, true, func() error {
+		return v.View.ScanAt(keys, revision, func(r command.Record) bool { return !v.subset.Covers(r.Key) || fn(r) })
 	})
 }
 
 func (v edgeView) ScanKeys(prefix, after string, fn func(string, uint64) bool) error {
-	return v.ScanKeysAt(prefix, after, v.Revision(), fn)
+	return v.ScanKeysAt(command.Range{Prefix: prefix, After: after}, v.Revision(), fn)
 }
 
-func (v edgeView) ScanKeysAt(prefix, after string, revision uint64, fn func(string, uint64) bool) error {
-	return v.ScanAt(prefix, after, revision, func(r command.Record) bool { return fn(r.Key, r.ModifyRevision) })
+func (v edgeView) ScanKeysAt(keys command.Range, revision uint64, fn func(string, uint64) bool) error {
+	return v.ScanAt(keys, revision, func(r command.Record) bool { return fn(r.Key, r.ModifyRevision) })
 }
 
 func (v edgeView) TreeSize(prefix string) (keys, bytes uint64, err error) {

@@ -87,35 +87,6 @@ func (l *subsetListing) read(ctx context.Context, store guard.Store, o command.R
 	})
 }
 
-// exportByPages is like store.Export, but reads one page at a time, so that no view is open while fn waits for
-// the client.
-func exportByPages(ctx context.Context, store guard.Store, prefix string, revision uint64, fn func(command.Record) error) error {
-	o := command.ReadOptions{Mode: command.ReadStale, MinRevision: revision}
-	var page []command.Record
-	for after, more := "", true; more; {
-		_, err := store.Read(ctx, o, func(v command.View) error {
-			size := 0
-			page, more = page[:0], false
-			return v.ScanAt(prefix, after, revision, func(rec command.Record) bool {
-				rec.Value = slices.Clone(rec.Value)
-				page, size = append(page, rec), size+len(rec.Key)+len(rec.Value)+entryOverhead
-				more = size >= streamPiece
-				return !more
-			})
-		})
-		if err != nil {
-			return err
-		}
-		for _, rec := range page {
-			if err := fn(rec); err != nil {
-				return err
-			}
-			after = rec.Key
-		}
-	}
-	return nil
-}
-
 // watchSubset returns a channel that is closed when the edge's subset may have changed. Such a
 // change wakes all watches, so this one names a target that rarely changes otherwise. On a member
 // the channel is nil. The caller must call stop once.

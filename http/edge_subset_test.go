@@ -249,7 +249,7 @@ func TestHeld_IdentifiesTheHeldPartOfThePrefix(t *testing.T) {
 func TestEdge_MarksExportedKeysOfUnknownSessions(t *testing.T) {
 	e, s := shopEdge(t)
 	put(e.fakeNode, "in/member", "")
-	e.history[len(e.history)-1].Record.Session = "elsewhere"
+	e.records["in/member"] = command.Record{Key: "in/member", Session: "elsewhere"}
 	want(t, ask(t, s, "GET", "/v1/bulk/in/member", nil), 200, `[{"key":"in/member","flags":0,"value":"","maybe_ephemeral":true}]`+"\n")
 }
 

@@ -56,7 +56,6 @@ type fakeNode struct {
 
 	propose      func(ctx context.Context, c command.Command) (command.Result, error)
 	read         func(ctx context.Context, o command.ReadOptions) error
-	export       func(fn func(command.Record) error) error
 	snapshotFile func(begin func(revision uint64) io.Writer) error
 	restore      func(snapshotFile io.Reader) (uint64, error)
 	renew        func(id string) (command.Session, error)
@@ -319,22 +318,6 @@ func (n *fakeNode) Restore(_ context.Context, snapshotFile io.Reader) (uint64, e
 	return n.restore(snapshotFile)
 }
 
-func (n *fakeNode) Export(_ context.Context, prefix string, revision uint64, fn func(command.Record) error) error {
-	if n.export != nil {
-		return n.export(fn)
-	}
-	v := fakeView{n: n}
-	if err := v.kept(revision); err != nil {
-		return err
-	}
-	var err error
-	_ = v.Scan(prefix, "", func(r command.Record) bool {
-		err = fn(r)
-		return err == nil
-	})
-	return err
-}
-
 func (n *fakeNode) Status() nodestatus.NodeStatus {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -423,19 +406,7 @@ func (v fakeView) Get(key string) (command.Record, error) {
 }
 
 func (v fakeView) Scan(prefix, after string, fn func(command.Record) bool) error {
-	var keys []string
-	for key := range v.n.records {
-		if strings.HasPrefix(key, prefix) && key > after {
-			keys = append(keys, key)
-		}
-	}
-	slices.Sort(keys)
-	for _, key := range keys {
-		if !fn(v.n.records[key]) {
-			break
-		}
-	}
-	return nil
+	return v.ScanAt(command.Range{Prefix: prefix, After: after}, v.Revision(), fn)
 }
 
 func (v fakeView) ScanKeys(prefix, after string, fn func(string, uint64) bool) error {
@@ -520,22 +491,35 @@ func (v fakeView) GetAt(key string, revision uint64) (command.Record, error) {
 	return command.Record{}, err
 }
 
-func (v fakeView) ScanAt(prefix, after string, revision uint64, fn func(command.Record) bool) error {
-	last, err := v.at(revision)
-	if err != nil {
-		return err
+func (v fakeView) ScanAt(keys command.Range, revision uint64, fn func(command.Record) bool) error {
+	records := v.n.records
+	if revision != v.Revision() {
+		last, err := v.at(revision)
+		if err != nil {
+			return err
+		}
+		records = map[string]command.Record{}
+		for key, c := range last {
+			if !c.Deleted {
+				records[key] = c.Record
+			}
+		}
 	}
-	for _, key := range slices.Sorted(maps.Keys(last)) {
-		c := last[key]
-		if strings.HasPrefix(key, prefix) && key > after && !c.Deleted && !fn(c.Record) {
+	names := slices.DeleteFunc(slices.Collect(maps.Keys(records)), func(key string) bool { return !keys.Contains(key) })
+	slices.Sort(names)
+	if keys.Reverse {
+		slices.Reverse(names)
+	}
+	for _, key := range names {
+		if !fn(records[key]) {
 			break
 		}
 	}
 	return nil
 }
 
-func (v fakeView) ScanKeysAt(prefix, after string, revision uint64, fn func(string, uint64) bool) error {
-	return v.ScanAt(prefix, after, revision, func(r command.Record) bool { return fn(r.Key, r.ModifyRevision) })
+func (v fakeView) ScanKeysAt(keys command.Range, revision uint64, fn func(string, uint64) bool) error {
+	return v.ScanAt(keys, revision, func(r command.Record) bool { return fn(r.Key, r.ModifyRevision) })
 }
 
 func (v fakeView) KVRevisionAt(revision uint64) (uint64, error) {

@@ -10,6 +10,8 @@ import (
 
 // Backup provides the options of the core's routes that need the backup feature. Its results are not filtered by the guard.
 type Backup interface {
+	// Journals returns the state of each journal, including the backup.
+	Journals(ctx context.Context) ([]command.Journal, error)
 	// AwaitJournals waits until need of the named journals have a revision on disk, and returns those that do.
 	AwaitJournals(ctx context.Context, names []string, need int, revision uint64, wait time.Duration) (have []string)
 

@@ -66,11 +66,11 @@ func (p pastView) PrefixRevision(prefix string) (uint64, error) {
 func (p pastView) Get(key string) (command.Record, error) { return p.View.GetAt(key, p.revision) }
 
 func (p pastView) Scan(prefix, after string, fn func(command.Record) bool) error {
-	return p.View.ScanAt(prefix, after, p.revision, fn)
+	return p.View.ScanAt(command.Range{Prefix: prefix, After: after}, p.revision, fn)
 }
 
 func (p pastView) ScanKeys(prefix, after string, fn func(string, uint64) bool) error {
-	return p.View.ScanKeysAt(prefix, after, p.revision, fn)
+	return p.View.ScanKeysAt(command.Range{Prefix: prefix, After: after}, p.revision, fn)
 }
 
 // getKey serves GET /v1/kv/KEY.
@@ -96,7 +96,7 @@ func (s *Server) getKey(x *Exchange) error {
 	target, evaluate := command.Target{Kind: command.TargetKey, Key: key}, x.read.one
 	if err == nil && listing {
 		target.Kind, evaluate = command.TargetPrefix, x.read.list
-		x.read.from.after = x.Query.Get(ParamAfter)
+		x.read.keys = x.keyRange(key)
 		x.read.limit, err = x.Query.PositiveNumber(ParamLimit)
 	}
 	if err == nil && listing {
@@ -129,12 +129,9 @@ func (s *Server) getKey(x *Exchange) error {
 		s.barriers.noteRead(x.start)
 	}
 
-	tag := x.ReadHeaders(&info, max(x.read.index, 1))
+	tag := x.readHeaders(&info, max(x.read.index, 1), x.read.found && !listing)
 	if listing || x.Query.Has(ParamConsistent) { // the reads with which clients follow keys and locks
 		x.clusterHeader(x.read.cluster)
-	}
-	if x.read.found && !listing {
-		x.SetHeader("Etag", tag)
 	}
 	if listing {
 		x.historyHeader(&info)
@@ -151,10 +148,10 @@ func (s *Server) getKey(x *Exchange) error {
 		if x.read.total > 0 {
 			x.SetHeader(compact.CountHeader, strconv.FormatUint(x.read.total, 10))
 		}
-		return x.stream(func() error { return x.pageAt(x.read.revision, x.page) })
+		return x.streamList(func() error { return x.pageAt(x.read.revision, x.page) })
 	}
 	switch {
-	case !x.satisfiesIfMatch(tag, x.read.found):
+	case !x.satisfiesIfMatch():
 		return x.replyEmpty(nethttp.StatusPreconditionFailed)
 	case !x.read.found:
 		return x.replyEmpty(nethttp.StatusNotFound)
@@ -172,8 +169,10 @@ func (s *Server) getKey(x *Exchange) error {
 // checkKeyRead rejects the options of GET /v1/kv that do not apply to this kind of read.
 func (x *Exchange) checkKeyRead(listing, counting bool) error {
 	switch {
-	case counting && (x.Query.Has(ParamAfter) || x.Query.Has(ParamLimit)):
-		return BadRequest("Conflicting flags: count covers the whole prefix, and cannot be combined with after or limit")
+	case counting && x.Query.Among(paramsOfRange) != 0:
+		return BadRequest("Conflicting flags: count covers the whole prefix, and cannot be combined with after, before, reverse or limit")
+	case !listing && x.Query.Among(ParamSet(ParamBefore, ParamReverse)) != 0:
+		return BadRequest("Invalid before or reverse: they only apply to a listing").Advise("add recurse or keys")
 	case listing && x.Request.Header[ifMatch] != nil:
 		return BadRequest("Invalid If-Match: it only applies to a single key")
 	}
@@ -203,11 +202,11 @@ func (x *Exchange) readOne(v command.View) error {
 		return nil
 	}
 	if x.Query.Has(ParamRaw) {
-		x.addKeyRead(&rec, true)
+		x.out = x.sharedValues().Append(x.out, rec.Value)
 		return nil
 	}
 	x.openList()
-	x.addKeyRead(&rec, false)
+	x.addRecord(&rec)
 	x.closeList()
 	return nil
 }
@@ -215,8 +214,7 @@ func (x *Exchange) readOne(v command.View) error {
 // checkListingLimits returns an error if a listing has grown too large or taken too long, or if its
 // request is canceled. n is the number of items processed so far.
 func (x *Exchange) checkListingLimits(n int, began time.Time) error {
-	x.extendBuffer()
-	if x.gathered > x.s.cfg.MaxReply {
+	if x.buffered() > x.s.cfg.MaxReply {
 		return x.replyTooLarge()
 	}
 	if n%checkEvery != 0 {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
+	"github.com/holdfast-db/holdfast/internal/httpwire/splice"
 	"github.com/holdfast-db/holdfast/internal/util/jsondec"
 )
 
@@ -172,13 +173,13 @@ func (rr *recordReader) object() ([]byte, error) {
 }
 
 // appendPair appends a record in the format of `consul kv export`.
-func appendPair(b []byte, r *command.Record) []byte {
+func appendPair(b []byte, r *command.Record, values *splice.List) []byte {
 	b = append(b, `{"key":`...)
 	b = jsonenc.AppendString(b, r.Key)
 	b = append(b, `,"flags":`...)
 	b = jsonenc.AppendUint(b, r.Flags)
 	b = append(b, `,"value":`...)
-	b = jsonenc.AppendBase64(b, r.Value)
+	b = jsonenc.AppendBase64(b, r.Value, values)
 	if r.TTL != 0 {
 		b = jsonenc.AppendString(append(b, `,"ttl":`...), command.FormatTTL(r.TTL))
 	}

@@ -435,8 +435,8 @@ func TestGetBulk_RoundTripsThroughImport(t *testing.T) {
 
 	w = ask(t, s, "GET", "/v1/bulk/?rev=2&stale&wait=1s", nil)
 	wantHeaders(t, w, "X-Consul-Index", "2")
-	if n.asked != (command.ReadOptions{Mode: command.ReadStale, MinRevision: 2, Wait: time.Second}) {
-		t.Errorf("asked for %+v", n.asked)
+	if n.askedBefore != (command.ReadOptions{Mode: command.ReadStale, MinRevision: 2, Wait: time.Second}) {
+		t.Errorf("asked for %+v", n.askedBefore)
 	}
 	// The export can be imported again without loss.
 	copied := newFakeNode()
@@ -450,19 +450,19 @@ func TestGetBulk_ReportsFailureBeforeAndAfterFirstRecord(t *testing.T) {
 	n := newFakeNode()
 	n.revision = 9
 	_, base := listen(t, newTestServer(t, n))
-	n.export = func(func(command.Record) error) error { return command.ErrCompacted }
+	n.oldest = 5
 	res, err := clientFor(t).Get(base + "/v1/bulk/?rev=1")
 	if err != nil || res.StatusCode != 410 || res.Header.Get("X-Consul-Index") != "" {
 		t.Fatalf("before the first record: %+v %v", res, err)
 	}
 	_ = res.Body.Close()
-	n.export = func(fn func(command.Record) error) error {
-		for range 3 {
-			if err := fn(command.Record{Key: "k", Value: make([]byte, streamPiece)}); err != nil {
-				return err
-			}
+	putPages(n, 3)
+	reads := 0
+	n.read = func(context.Context, command.ReadOptions) error {
+		if reads++; reads > 2 {
+			return errors.New("disk gone")
 		}
-		return errors.New("disk gone")
+		return nil
 	}
 	res, err = clientFor(t).Get(base + "/v1/bulk/")
 	if err != nil || res.StatusCode != 200 {
@@ -512,4 +512,31 @@ func FuzzRecords(f *testing.F) {
 			t.Fatalf("%q and %q", whole, bytewise)
 		}
 	})
+}
+
+// putPages writes keys that each fill one page of a response.
+func putPages(n *fakeNode, pages int) {
+	value := make([]byte, streamPiece)
+	for i := range pages {
+		n.apply(&command.Put{Key: fmt.Sprintf("page/%04d", i), Value: value})
+	}
+}
+
+func TestPagedResponses_AreCutOffWhenTheTokenLosesItsKeys(t *testing.T) {
+	for how := range revocations {
+		for _, path := range []string{"/v1/bulk/", "/v1/kv/?recurse", "/v1/changes/page/?from=1"} {
+			withRemote(t, func(t *testing.T, r *remote) {
+				putPages(r.n, 200)
+				secret, accessor := r.token(readAll)
+				r.serve()
+				r.expect(secret, "GET", path, nil, 200)
+				res := r.open(secret, "GET", path, nil)
+				defer res.Body.Close()
+				r.revoke(accessor, how)
+				if _, err := io.Copy(io.Discard, res.Body); err == nil {
+					t.Errorf("%s, %s: the response looks complete", path, how)
+				}
+			})
+		}
+	}
 }

@@ -102,7 +102,7 @@ func (d *deploy) decode() error {
 	if err := DecodeStrictly(body, &d.DeployRequest); err != nil {
 		return BadRequest("Failed to parse body: " + err.Error())
 	}
-	if err := d.checkSize(); err != nil {
+	if err := d.checkSize(); err != nil && (!d.Prune || len(d.Ignore) > command.MaxDeployIgnored) { // prune counts only the keys that change
 		return err
 	}
 	if d.named, err = d.checkKeys(); err != nil {
@@ -214,10 +214,24 @@ func (d *deploy) plan() (c *command.Deploy, effects command.Plan, err error) {
 	return c, effects, err
 }
 
-// prune adds the deletes of the keys that the request does not name, and returns how many of them are not renamed.
+// prune leaves out the keys that would not change, and adds the deletes of the keys that the request does not name. It
+// returns how many of those are not renamed.
 func (d *deploy) prune(v command.View) (lost int, err error) {
 	var balance effect.Balance
-	given := d.Keys
+	var changed []command.DeployKey
+	v.BorrowValues()
+	for _, k := range d.Keys {
+		switch old, err := v.Get(d.prefix + k.Key); {
+		case errors.Is(err, command.ErrKeyNotFound):
+			balance.Create(k.Value)
+		case err != nil:
+			return 0, err
+		case !k.Delete && old.Copied().Equal(command.Content{Value: k.Value, Flags: k.Flags}) && !d.ignores(k.Key):
+			continue // The condition ensures that the key stays so.
+		}
+		changed = append(changed, k)
+	}
+	d.Keys = changed
 	err = d.condition.Scan(v.ScanKeys, d.prefix, func(key string, _ uint64) bool {
 		if !d.named[key] {
 			d.Keys = append(d.Keys, command.DeployKey{Key: strings.Clone(key[len(d.prefix):]), Delete: true})
@@ -227,17 +241,21 @@ func (d *deploy) prune(v command.View) (lost int, err error) {
 	if err = cmp.Or(err, d.checkSize()); err != nil {
 		return 0, err
 	}
-	for i, k := range d.Keys {
-		switch old, err := v.Get(d.prefix + k.Key); {
-		case errors.Is(err, command.ErrKeyNotFound):
-			balance.Create(k.Value)
-		case err != nil:
+	for _, k := range d.Keys[len(changed):] {
+		old, err := v.Get(d.prefix + k.Key)
+		if err != nil {
 			return 0, err
-		case i >= len(given):
-			balance.Delete(old.Value)
 		}
+		balance.Delete(old.Value)
 	}
 	return balance.Lost(), nil
+}
+
+// ignores reports whether the condition leaves out the key with the given relative name.
+func (d *deploy) ignores(name string) bool {
+	return slices.ContainsFunc(d.Ignore, func(ignored string) bool {
+		return name == ignored || (strings.HasSuffix(ignored, "/") && strings.HasPrefix(name, ignored))
+	})
 }
 
 // addCondition makes c fail if the prefix has changed.
@@ -273,7 +291,7 @@ func (d *deploy) scanPlanned(v command.View, fn func(key string, modified uint64
 		return cond.Scan(v.ScanKeys, d.prefix, fn)
 	}
 	return cond.Scan(func(prefix, after string, fn func(string, uint64) bool) error {
-		return v.ScanKeysAt(prefix, after, cond.Revision, fn)
+		return v.ScanKeysAt(command.Range{Prefix: prefix, After: after}, cond.Revision, fn)
 	}, d.prefix, fn)
 }
 

@@ -2,7 +2,6 @@ package http
 
 import (
 	"cmp"
-	"context"
 	"math"
 	nethttp "net/http"
 	"strconv"
@@ -11,7 +10,6 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/feed"
 	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
-	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
 const (
@@ -24,7 +22,7 @@ const (
 )
 
 // changes holds the parameters and the progress of a read of changes. The response is cut short if
-// it grows too large or takes too long, but never in the middle of a revision.
+// it grows too large or takes too long, but never in the middle of a revision. See also changeList.
 type changes struct {
 	x               *Exchange
 	from, to, limit uint64
@@ -168,147 +166,4 @@ func (s *Server) getHistory(x *Exchange) error {
 		c.nextHeader()
 	}
 	return x.replyList()
-}
-
-// getChanges serves GET /v1/changes/PREFIX. It lists the changes of all keys under a prefix, oldest
-// first, in whole revisions.
-func (s *Server) getChanges(x *Exchange) error {
-	prefix := x.PathArg()
-	// Mark the response even if no unreadable key exists now, because such a key may have been
-	// deleted or may be written later.
-	x.markRules(prefix)
-	if x.wantsFeed() {
-		return s.getFeed(x, prefix)
-	}
-
-	opts, err := x.prefixReadOptions(prefix)
-	var c changes
-	if err == nil {
-		c, err = x.readChanges(changesLimit)
-	}
-	if err == nil && x.Query.Has(ParamInit) {
-		err = BadRequest("Invalid init: it only applies to a stream").Advise("add stream, or remove init")
-	}
-	if err == nil && c.from == 0 {
-		err = BadRequest("Invalid from: give the first index to return, which must be 1 or more")
-	}
-	if err == nil {
-		err = x.AwaitIndex(command.Target{Kind: command.TargetPrefix, Key: prefix}, opts)
-	}
-	if err != nil {
-		return err
-	}
-
-	var index uint64 // the response is complete up to this revision
-	deadline, paused := x.start.Add(opts.Wait), false
-	for waiting, mayHold := opts.Wait > 0, opts.Wait > 0 && !x.Query.Has(ParamTo); ; {
-		info, err := x.Store.Read(x.Context(), opts, func(v command.View) error {
-			x.clusterHeader(v.Cluster().ID)
-			c.begin()
-			err := c.gather(v, prefix)
-			index = min(c.next-1, v.Revision())
-			x.closeList()
-			return err
-		})
-		if err == nil && c.from-1 > info.Revision && x.neverIssued(c.from-1) {
-			err = command.ErrCompacted.With("revision %d does not exist in this cluster, which is at revision %d: the cluster was rebuilt or reverted to an older state",
-				c.from-1, info.Revision)
-		}
-		if err == nil {
-			err = x.discountReplay(&info, opts, prefix, index)
-		}
-		if err != nil {
-			return x.FailRead(&info, err)
-		}
-
-		if !paused && x.pausedAfterRead() {
-			paused = true
-			continue
-		}
-		if waiting && c.count == 0 && c.next <= c.to {
-			// There are no matching changes before c.next, so they need not be searched again. Read
-			// once more even if the wait times out, so that the response headers are current.
-			c.from = c.next
-			dismissed := s.dismissal(opts.Mode)
-			waiting = x.whileListed(dismissed, func(ctx context.Context) bool { return s.awaitRevision(ctx, c.next, x.limitToTokenExpiry(deadline)) })
-			if wake.IsClosed(dismissed) {
-				return x.dismiss()
-			}
-			continue
-		}
-
-		if mayHold && c.count > 0 {
-			switch outcome, err := x.awaitBacklog(opts, info, c.at, deadline); {
-			case err != nil:
-				return err
-			case outcome == holdEnded:
-				mayHold = false
-				continue
-			case outcome == stillHeld:
-				c.begin()
-				x.closeList()
-				index, c.next = c.from-1, c.from
-			}
-		}
-
-		x.markRules(prefix) // The token may have lost a right while the request was waiting.
-		x.ReadHeaders(&info, max(index, 1))
-		x.oldestHeader(&info)
-		c.nextHeader()
-		x.historyHeader(&info)
-		return x.replyList()
-	}
-}
-
-// awaitsReplay reports whether an edge has yet to replay changes under prefix after the given revision.
-func (x *Exchange) awaitsReplay(info *command.ReadInfo, prefix string, after uint64) bool {
-	return info.Replay != nil && info.Replay.Delays(x.Root()+prefix, after)
-}
-
-// discountReplay makes the staleness in info unknown if the client's next changes await a replay, because
-// the node's staleness describes only its current values. It then fails if o limits the staleness.
-func (x *Exchange) discountReplay(info *command.ReadInfo, o command.ReadOptions, prefix string, after uint64) error {
-	if !x.awaitsReplay(info, prefix, after) {
-		return nil
-	}
-	info.StalenessKnown, info.FreshAsOf = false, time.Time{}
-	if o.MaxStale > 0 {
-		return command.ErrTooStale.With("this edge has the current values, but is still fetching the changes after revision %d", after)
-	}
-	return nil
-}
-
-// gather appends the changes under prefix until the response is full or no changes remain.
-func (c *changes) gather(v command.View, prefix string) error {
-	full := false
-	reached, err := feed.Scan(v, prefix, command.EndOf(c.from-1), c.to, c.began, func(ch *command.Change) (bool, error) {
-		if full = c.full(ch.At.Revision); full {
-			c.next = ch.At.Revision
-			return false, nil
-		}
-		described, err := feed.DescribeChange(v, ch)
-		if err != nil {
-			return false, err
-		}
-		return c.add(described), c.err
-	})
-	if !full {
-		c.next = reached.Revision + 1
-	}
-	return err
-}
-
-// awaitRevision waits until this node has applied a revision, and reports
-// whether it has. It gives up at the deadline, and when the server stops.
-func (s *Server) awaitRevision(ctx context.Context, revision uint64, deadline time.Time) bool {
-	left := time.Until(deadline)
-	if left <= 0 {
-		return false
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer context.AfterFunc(s.stopping, cancel)()
-	o := command.ReadOptions{Mode: command.ReadStale, MinRevision: revision, Wait: left, MayCome: true}
-	_, err := s.unguarded.Read(ctx, o, func(command.View) error { return nil })
-	return err == nil
 }

@@ -344,22 +344,20 @@ func TestGetChanges_NeverSplitsARevision(t *testing.T) {
 		t.Errorf("a limit inside the second index gave %d changes", len(cs))
 	}
 
-	big := strings.Repeat("v", 300<<10) // each revision is about 2 MB, or 4 MB with previous values
+	big := strings.Repeat("v", 300<<10) // each revision has about 2 MB of new values
+	many(big)
 	many(big)
 	many(big)
 	many(big)
 	w = ask(t, s, "GET", "/v1/changes/?from=3", nil)
-	if cs := changesOf(t, w); len(cs) != 10 || cs[9].Index != 4 {
+	if cs := changesOf(t, w); len(cs) != 15 || cs[14].Index != 5 {
 		t.Errorf("4 MiB hold %d changes", len(cs))
 	}
-	wantHeaders(t, w, "X-Holdfast-Next", "5")
+	wantHeaders(t, w, "X-Holdfast-Next", "6")
 
-	// A revision that is too large for one response is rejected rather than split.
+	// A revision of any size is sent in pages.
 	small := newTestServer(t, n, func(c *Config) { c.MaxReply = 1 << 20 })
-	if w := ask(t, small, "GET", "/v1/changes/?from=3", nil); w.Code != 400 || !strings.Contains(w.Body.String(), "larger than 1048576 bytes") {
-		t.Errorf("%d %.100q", w.Code, w.Body)
-	}
-	want(t, ask(t, small, "GET", "/v1/changes/k0?from=3&to=3", nil, "Accept", "x"), 200, ask(t, s, "GET", "/v1/changes/k0?from=3&to=3", nil).Body.String())
+	want(t, ask(t, small, "GET", "/v1/changes/?from=3", nil), 200, w.Body.String())
 
 	for range 20 {
 		n.apply(&command.Put{Key: "h", Value: []byte(big)})

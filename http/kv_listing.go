@@ -19,6 +19,7 @@ const skipAfter = 16
 // about streamPiece bytes, all at the same revision. The first page determines the headers, and any
 // further pages are streamed.
 type listing struct {
+	keys command.Range
 	// limit is the maximum number of items, or 0 for no limit. more reports whether the limit has
 	// excluded any items.
 	limit uint64
@@ -34,11 +35,24 @@ type listing struct {
 
 // cursor is a position in a paged response. It holds the last item written and the number of items
 // written. In the response to a transaction, it also holds the index of the operation at which to
-// continue.
+// continue. In a list of changes, it holds the position that the list has reached.
 type cursor struct {
-	op    int
-	after string
-	count uint64
+	op     int
+	after  string
+	count  uint64
+	change command.Position
+}
+
+// keyRange returns the keys under prefix that the request's parameters select. It states the order in a header, by which
+// a client can tell this node from an older one that ignores before and reverse.
+func (x *Exchange) keyRange(prefix string) command.Range {
+	keys := command.Range{Prefix: prefix, After: x.Query.Get(ParamAfter), Before: x.Query.Get(ParamBefore), Reverse: x.Query.Has(ParamReverse)}
+	if keys.Reverse {
+		x.SetHeader("X-Holdfast-Order", "descending")
+	} else if keys.Before != "" {
+		x.SetHeader("X-Holdfast-Order", "ascending")
+	}
+	return keys
 }
 
 // readList evaluates a read of all keys under a prefix.
@@ -53,8 +67,8 @@ func (x *Exchange) readList(v command.View) (err error) {
 		r.revision = v.Revision()
 	}
 	// Finding the index of a prefix at a past revision may scan the whole prefix. That is too
-	// expensive for a read with a limit, which uses the index of the whole store instead.
-	if r.past > 0 && r.limit > 0 {
+	// expensive for a read of only a part, which uses the index of the whole store instead.
+	if r.past > 0 && (r.limit > 0 || r.keys.Before != "") {
 		r.index = v.KVRevision()
 	} else if r.index, err = v.PrefixRevision(r.key); err != nil {
 		return err
@@ -82,7 +96,7 @@ func (x *Exchange) readList(v command.View) (err error) {
 // for it, and the records can be counted without reading them.
 func (x *Exchange) countsAhead() bool {
 	r := &x.read
-	whole := r.past == 0 && r.from.after == "" && x.MayReadTree(r.key)
+	whole := r.past == 0 && r.keys.After == "" && r.keys.Before == "" && x.MayReadTree(r.key)
 	return whole && x.compact && !x.Query.Has(ParamKeys) && !x.s.IsEdge()
 }
 
@@ -101,7 +115,7 @@ func (x *Exchange) page(v command.View) error {
 		}
 		x.separate(r.to.count)
 		if rec != nil {
-			x.addKeyRead(rec, false)
+			x.addRecord(rec)
 		} else {
 			x.addName(name)
 		}
@@ -113,7 +127,7 @@ func (x *Exchange) page(v command.View) error {
 		err = x.eachName(v, r.from.after, func(name string) bool { return add(name, nil) })
 	} else {
 		v.BorrowValues()
-		err = v.Scan(r.key, r.from.after, func(rec command.Record) bool { return add(rec.Key, &rec) })
+		err = v.ScanAt(r.keys.Past(r.from.after), r.revision, func(rec command.Record) bool { return add(rec.Key, &rec) })
 	}
 	if !r.hasNextPage {
 		x.closeList()
@@ -134,34 +148,28 @@ func (x *Exchange) countRest(v command.View) error {
 	if x.Query.Has(ParamKeys) {
 		return x.eachName(v, r.to.after, item)
 	}
-	return v.ScanKeys(r.key, r.to.after, func(key string, _ uint64) bool { return item(key) })
+	return v.ScanKeysAt(r.keys.Past(r.to.after), r.revision, func(key string, _ uint64) bool { return item(key) })
 }
 
-// eachName calls fn for each key name under the prefix, starting after the given name, until fn
+// eachName calls fn for each key name of the listing that follows the given name, until fn
 // returns false. If the request has a separator, keys are cut after the separator and each
 // resulting folder is reported once.
 func (x *Exchange) eachName(v command.View, last string, fn func(name string) bool) error {
-	prefix, separator := x.read.key, x.Query.Get(ParamSeparator)
-	after, same := last, 0
+	keys, separator := x.read.keys.Past(last), x.Query.Get(ParamSeparator)
+	// The folder that the parameter after names is not listed, although its keys sort after its name.
+	excluded, same := keys.After, 0
 	for jumped := true; jumped; {
 		jumped = false
-		err := v.ScanKeys(prefix, after, func(key string, _ uint64) bool {
-			name := key
-			if separator != "" {
-				if i := strings.Index(key[len(prefix):], separator); i >= 0 {
-					name = key[:len(prefix)+i+len(separator)]
-				}
-			}
-			if name != last {
+		err := v.ScanKeysAt(keys, x.read.revision, func(key string, _ uint64) bool {
+			name := cmp.Or(folderOf(key, keys.Prefix, separator), key)
+			if name != last && name != excluded {
 				last, same = name, 0
 				return fn(name)
 			}
 			if same++; same < skipAfter {
 				return true
 			}
-			// The byte 0xff does not occur in UTF-8, so this position sorts after all keys in the
-			// folder.
-			after, jumped = name+"\xff", true
+			keys, jumped = keys.PastPrefix(name), true
 			return false
 		})
 		if err != nil {
@@ -169,6 +177,15 @@ func (x *Exchange) eachName(v command.View, last string, fn func(name string) bo
 		}
 	}
 	return nil
+}
+
+// folderOf returns key up to the first separator after prefix, or "" if it has none.
+func folderOf(key, prefix, separator string) string {
+	rest, under := strings.CutPrefix(key, prefix)
+	if i := strings.Index(rest, separator); under && separator != "" && i >= 0 {
+		return key[:len(prefix)+i+len(separator)]
+	}
+	return ""
 }
 
 // countKeys evaluates a read of the number and total size of the keys under a prefix.

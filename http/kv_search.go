@@ -7,7 +7,6 @@ import (
 	nethttp "net/http"
 	"regexp"
 	"regexp/syntax"
-	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -66,7 +65,7 @@ type searchProgress struct {
 	Done bool `json:",omitempty"`
 	More bool `json:",omitempty"`
 
-	after string // where the next page begins
+	rest command.Range // the keys of the following pages
 }
 
 // getSearch serves GET /v1/search/PREFIX. The search has no time limit, and continues for as long
@@ -85,17 +84,15 @@ func (s *Server) getSearch(x *Exchange) error {
 	x.betweenPages()
 	info, err := x.Store.Read(x.Context(), opts, func(command.View) error { return nil })
 	fill(&revision, info.Revision)
-	reached := searchProgress{after: wanted.resumeAfter(x.Query.Get(ParamAfter))}
+	reached := searchProgress{rest: x.keyRange(wanted.prefix)}
+	if folder := folderOf(reached.rest.After, wanted.prefix, wanted.separator); folder != "" {
+		reached.rest.After = folder + "\xff" // That byte occurs in no key.
+	}
 	nextPage := func() error {
 		from := reached // a read may be evaluated twice
 		return x.pageAt(revision, func(v command.View) (err error) {
-			if then := v.(pastView); then.Revision() == revision {
-				// The requested revision is still the current one, so scan the current state. That
-				// is cheaper than a scan of history, which also visits all deleted keys.
-				v = then.View
-			}
 			out := bytes.NewBuffer(x.out)
-			reached, err = wanted.page(v, from, out)
+			reached, err = wanted.page(v, revision, from, out)
 			x.out = out.Bytes()
 			return err
 		})
@@ -173,48 +170,33 @@ func compilePattern(text, match string) (*regexp.Regexp, error) {
 	return regexp.Compile(expression)
 }
 
-// folderOf returns the folder under which key is reported, or "" if the key is reported by itself.
-func (s *search) folderOf(key string) string {
-	rest, under := strings.CutPrefix(key, s.prefix)
-	if i := strings.Index(rest, s.separator); under && s.separator != "" && i >= 0 {
-		return key[:len(s.prefix)+i+len(s.separator)]
-	}
-	return ""
-}
-
-// resumeAfter returns the position at which the search continues after a match. That skips the rest
-// of the key's folder, because the byte 0xff occurs in no key.
-func (s *search) resumeAfter(key string) string {
-	if folder := s.folderOf(key); folder != "" {
-		return folder + "\xff"
-	}
-	return key
-}
-
 // page writes one page of matches, starting at the given position, followed by a progress line. It
 // returns the position for the next page.
-func (s *search) page(v command.View, at searchProgress, out *bytes.Buffer) (searchProgress, error) {
+func (s *search) page(v command.View, revision uint64, at searchProgress, out *bytes.Buffer) (searchProgress, error) {
 	lines, began, last := json.NewEncoder(out), time.Now(), at.Scanned+searchPageKeys
 	// The scan stops at each matching folder, and restarts after it.
 	for full := false; !full && !at.Done; {
 		var failed error
 		at.Done = true
-		err := v.Scan(s.prefix, at.after, func(rec command.Record) bool {
+		err := v.ScanAt(at.rest, revision, func(rec command.Record) bool {
 			inValue, matches := s.find(&rec)
 			at.More = matches && at.Matched == s.limit
 			if at.More {
 				return false
 			}
 			at.Scanned++
-			at.after = rec.Key
+			at.rest = at.rest.Past(rec.Key)
+			var m searchMatch
 			if matches {
 				at.Matched++
-				at.after = s.resumeAfter(rec.Key)
-				m, err := s.describe(v, &rec, inValue)
-				failed = cmp.Or(err, lines.Encode(m))
+				m, failed = s.describe(v, &rec, inValue)
+				failed = cmp.Or(failed, lines.Encode(m))
+			}
+			if m.Folder {
+				at.rest = at.rest.PastPrefix(m.Key)
 			}
 			full = at.Scanned == last || out.Len() >= streamPiece || time.Since(began) > searchPageTime
-			keepScanning := !full && failed == nil && at.after == rec.Key
+			keepScanning := !full && failed == nil && !m.Folder
 			at.Done = keepScanning // stays true if this was the last key
 			return keepScanning
 		})
@@ -268,7 +250,7 @@ func lowerASCII[T string | []byte](b []byte, text T) []byte {
 
 // describe builds the result line for a matching record.
 func (s *search) describe(v command.View, rec *command.Record, inValue [2]int) (m searchMatch, err error) {
-	if folder := s.folderOf(rec.Key); folder != "" {
+	if folder := folderOf(rec.Key, s.prefix, s.separator); folder != "" {
 		m = searchMatch{Key: folder, Folder: true}
 		if !s.past {
 			m.Keys, m.Bytes, err = v.TreeSize(folder)

@@ -248,6 +248,29 @@ func TestListing_CountsKeysAndBytes(t *testing.T) {
 	}
 }
 
+func TestETag_DiffersBetweenResponsesWithOneIndexAndServesIfMatch(t *testing.T) {
+	n := newFakeNode()
+	s := newTestServer(t, n)
+	ask(t, s, "PUT", "/v1/kv/a", "x")
+	tag, original := ask(t, s, "GET", "/v1/kv/a", nil).Header().Get("ETag"), n.records["a"]
+	renewed, otherCluster := original, original
+	renewed.Expires, otherCluster.Value = time.Now(), []byte("y")
+	for _, n.records["a"] = range []command.Record{renewed, otherCluster} {
+		wantCode(t, "another response", ask(t, s, "GET", "/v1/kv/a", nil, "If-None-Match", tag), 200, `"ModifyIndex":1`)
+	}
+	wantCode(t, "a read with an index", ask(t, s, "GET", "/v1/kv/a", nil, "If-Match", `"1"`), 200, "")
+	want(t, ask(t, s, "PUT", "/v1/kv/a", "z", "If-Match", tag), 200, "true")
+	want(t, ask(t, s, "PUT", "/v1/kv/a", "w", "If-Match", tag), 412, "false")
+	want(t, ask(t, s, "PUT", "/v1/kv/a", "w", "If-Match", `"2"`), 200, "true")
+}
+
+func TestListing_RejectsOtherNamesForARange(t *testing.T) {
+	s := newTestServer(t, newFakeNode())
+	wantCode(t, "end", ask(t, s, "GET", "/v1/kv/a?keys&end=b", nil), 400, "a listing takes after, before, reverse and limit")
+	wantCode(t, "one key", ask(t, s, "GET", "/v1/kv/a?reverse", nil), 400, "only apply to a listing")
+	wantCode(t, "count", ask(t, s, "GET", "/v1/kv/a?count&before=b", nil), 400, "count covers the whole prefix")
+}
+
 func TestGetKey_Returns304ForMatchingETag(t *testing.T) {
 	s := newTestServer(t, newFakeNode())
 	ask(t, s, "PUT", "/v1/kv/other", "x")
@@ -256,15 +279,16 @@ func TestGetKey_Returns304ForMatchingETag(t *testing.T) {
 		has    string
 		status int
 	}{
-		{"", 200}, {`"1"`, 200}, {"2", 200}, {`"22"`, 200},
-		{`"2"`, 304}, {`W/"2"`, 304}, {`"1", "2"`, 304}, {`*`, 304},
+		{"", 200}, {`"1"`, 200}, {"2", 200}, {`"2"`, 200},
+		{`TAG`, 304}, {`W/TAG`, 304}, {`"1", TAG`, 304}, {`*`, 304},
 	} {
 		for _, query := range []string{"", "?raw"} {
-			w := ask(t, s, "GET", "/v1/kv/a"+query, nil, "If-None-Match", row.has)
+			tag := ask(t, s, "GET", "/v1/kv/a"+query, nil).Header().Get("ETag")
+			w := ask(t, s, "GET", "/v1/kv/a"+query, nil, "If-None-Match", strings.ReplaceAll(row.has, "TAG", tag))
 			if w.Code != row.status || (w.Body.Len() == 0) != (row.status == 304) {
 				t.Errorf("with %s: %d %q", row.has, w.Code, w.Body)
 			}
-			wantHeaders(t, w, "ETag", `"2"`, "X-Consul-Index", "2")
+			wantHeaders(t, w, "ETag", tag, "X-Consul-Index", "2", "Cache-Control", "no-store")
 		}
 	}
 	w := ask(t, s, "GET", "/v1/kv/none", nil, "If-None-Match", "*")

@@ -42,9 +42,11 @@ type txn struct {
 	errors []command.TxnError
 }
 
+const hintTxnSize = "write the keys in one revision with PUT /v1/deploy/PREFIX or holdfast kv sync, or split the transaction"
+
 // putTxn serves PUT /v1/txn.
 func (s *Server) putTxn(x *Exchange) error {
-	body, err := x.ReadBody(s.txnBodyLimit(), "Transaction is too large", "split the transaction, or raise --max-value on every node")
+	body, err := x.ReadBody(s.txnBodyLimit(), "Transaction is too large", hintTxnSize+", or raise --max-value on every node")
 	x.chooseEncoding()
 	t := txn{x: x}
 	if err == nil {
@@ -70,7 +72,7 @@ func (t *txn) decode(body []byte) error {
 		return BadRequest("Failed to parse body: " + err.Error())
 	}
 	if len(elements) > maxTxnOps {
-		return TooLarge("Transaction contains too many operations ("+strconv.Itoa(len(elements))+" > "+strconv.Itoa(maxTxnOps)+")", "split the transaction")
+		return TooLarge("Transaction contains too many operations ("+strconv.Itoa(len(elements))+" > "+strconv.Itoa(maxTxnOps)+")", hintTxnSize)
 	}
 	t.ops, t.indexes = make([]command.TxnOp, 0, len(elements)), make([]int, 0, len(elements))
 	for i := range elements {
@@ -430,7 +432,7 @@ func (t *txn) openReply() {
 // appendRecord appends one result of operation op, and reports whether it fit in the current page.
 func (t *txn) appendRecord(op int, rec *command.Record) bool {
 	x := t.x
-	x.read.hasNextPage = len(x.out) >= streamPiece
+	x.read.hasNextPage = x.buffered() >= streamPiece
 	if x.read.hasNextPage {
 		return false
 	}
@@ -438,7 +440,7 @@ func (t *txn) appendRecord(op int, rec *command.Record) bool {
 	if x.compact {
 		x.addRecord(rec)
 	} else {
-		x.out = append(kvjson.AppendEntry(append(x.out, `{"KV":`...), rec), '}')
+		x.out = append(kvjson.AppendEntry(append(x.out, `{"KV":`...), rec, x.sharedValues()), '}')
 	}
 	x.read.to = cursor{op: op, after: rec.Key, count: x.read.to.count + 1}
 	return true
@@ -459,7 +461,7 @@ func (t *txn) closeReply() {
 // page.
 func (t *txn) respond(next func() error) error {
 	if t.x.read.hasNextPage && t.x.unconfirmed == nil {
-		return t.x.stream(next)
+		return t.x.streamList(next)
 	}
 	return t.x.replyList()
 }

@@ -20,7 +20,7 @@ func (x *Exchange) ReadOptions() (o command.ReadOptions, err error) {
 		if o.MaxStale, err = time.ParseDuration(v); err != nil || o.MaxStale <= 0 {
 			return o, BadRequest("Invalid max_stale: " + strconv.Quote(v) + " is not a positive duration like 5s")
 		}
-		stale = true
+		stale, x.maxStale = true, o.MaxStale
 	}
 	switch {
 	case stale && consistent:

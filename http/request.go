@@ -11,14 +11,13 @@ import (
 
 	"github.com/holdfast-db/holdfast/http/internal/guard"
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
-	"github.com/holdfast-db/holdfast/http/internal/largeitem"
 	"github.com/holdfast-db/holdfast/internal/fair"
 	"github.com/holdfast-db/holdfast/internal/httpwire/heartbeat"
+	"github.com/holdfast-db/holdfast/internal/httpwire/splice"
 )
 
 const (
-	// pieceSize is the number of bytes of a large response that are written under one deadline. It
-	// is also the size at which the response starts a new buffer.
+	// pieceSize is the number of bytes of a large response that are written under one deadline.
 	pieceSize = 256 << 10
 	// maxPooledBuffer is the largest buffer that is returned to a pool.
 	maxPooledBuffer = 1 << 20
@@ -46,13 +45,9 @@ type Exchange struct {
 	id   string     // see requestID
 	span trace.Span // nil unless the request is traced
 
-	// out is the response body, or its last part if it is large. more holds the earlier parts.
-	out  []byte
-	more [][]byte
-	// gathered counts the bytes in more.
-	gathered int64
-	// shared holds the items whose bytes are in more, so that other requests find them.
-	shared []*largeitem.Item
+	// out is the response body, without the values in shared.
+	out    []byte
+	shared splice.List
 
 	// compact is set if the response lists its items in the encoding of package compact.
 	compact bool
@@ -94,6 +89,9 @@ type Exchange struct {
 	// a higher one. It is 0 if the request does not block.
 	known   uint64
 	pending pending
+	// maxStale is the request's max_stale, and staleness is set once the request has waited with that limit.
+	maxStale  time.Duration
+	staleness *stalenessMonitor
 }
 
 // replier is the response writer of gin, fastconn or multiplex. Its status can be changed until the
@@ -190,6 +188,9 @@ func handler(respond responder) gin.HandlerFunc {
 func (x *Exchange) serve(rt *route) error {
 	x.ownStore = requestStore{x: x, next: x.s.unguarded, checks: byCaller}
 	x.Store, x.effects = &x.ownStore, rt.Effects
+	if x.Request.Method == nethttp.MethodGet {
+		x.SetHeader("Cache-Control", "no-store") // A cache can check neither the token nor the staleness.
+	}
 	// Close the connection if the server is stopping. exchange.begin does the same, but the
 	// handlers of streams and metrics do not call it.
 	if x.s.stopping.Err() != nil {
@@ -213,7 +214,7 @@ func (x *Exchange) serve(rt *route) error {
 		return err
 	}
 	if !rt.unscoped {
-		if err := x.Query.scope(x.s.cfg.Datacenter, x.Request.Header); err != nil {
+		if err := x.Query.checkScope(x.s.cfg.Datacenter, x.Request.Header); err != nil {
 			return err
 		}
 	}
@@ -271,6 +272,8 @@ func (x *Exchange) release() {
 		x.beating.stopHeartbeats()
 	}
 	x.ifStranded, x.beating, x.beganStranded = "", nil, false
+	x.s.stalenessMonitors.leave(x.staleness)
+	x.maxStale, x.staleness = 0, nil
 	x.ReleaseBody()
 	x.resetReply()
 	if cap(x.out) > maxPooledBuffer {

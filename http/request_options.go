@@ -23,8 +23,8 @@ var (
 	// paramsAlwaysChecked are rejected on every route that does not declare them.
 	paramsAlwaysChecked = ParamSet(
 		ParamCAS, ParamAcquire, ParamRelease, ParamAwait, ParamJournaled, ParamRev, ParamAt, ParamChange, ParamFrom, ParamTo,
-		ParamLimit, ParamAfter, ParamStream, ParamInit, ParamTTL, ParamIncr, ParamMin, ParamMax, ParamRenew,
-	) | ParamsOfSelection | paramsUnimplemented
+		ParamStream, ParamInit, ParamProgress, ParamTTL, ParamIncr, ParamMin, ParamMax, ParamRenew,
+	) | paramsOfRange | ParamsOfSelection | paramsUnimplemented
 	// paramsCheckedOnReads are rejected only on GET. Consul's clients also send these parameters
 	// with writes, where they can be ignored because writes are linearizable and are never blocking
 	// queries.
@@ -153,9 +153,15 @@ func resembles(name, right string) bool {
 	return len(name) <= len(right)+typos && levenshtein.ComputeDistance(name, right) <= typos
 }
 
+// otherRangeNames maps the names that other systems use for a range to ours.
+var otherRangeNames = map[string]Param{"start": ParamAfter, "end": ParamBefore, "range_end": ParamBefore, "order": ParamReverse, "sort": ParamReverse}
+
 // checkSpelling rejects an unknown parameter if it is another spelling of an option that must not be
 // ignored. Otherwise a write with CAS would be unconditional, and a read with max-stale could be of any age.
 func checkSpelling(method, name string, allowed Params) error {
+	if p, ok := otherRangeNames[name]; ok && allowed&paramsOfRange == paramsOfRange {
+		return BadRequest("Invalid parameter " + name + ": a listing takes after, before, reverse and limit").Advise("use " + paramNames[p])
+	}
 	options, letters := allowed&(paramsAlwaysChecked|paramsCheckedOnReads|paramsCheckedOnWrites), strings.ToLower(wordSeparators.Replace(name))
 	if method != nethttp.MethodGet && method != nethttp.MethodHead {
 		options |= ParamSet(ParamDryRun)

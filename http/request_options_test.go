@@ -29,7 +29,7 @@ const (
 // here. The route must also read each listed option, unless a ~ marks the option as needing no
 // action on that route.
 var promisesOfRoutes = map[string]string{
-	"GET /v1/kv/*key":    blockingRead + "rev limit ~after ~If-Match",
+	"GET /v1/kv/*key":    blockingRead + "rev limit ~after before reverse ~If-Match",
 	"PUT /v1/kv/*key":    waitingWrite + "cas flags acquire release ttl incr min max renew ~strict If-Match If-None-Match Idempotency-Key",
 	"DELETE /v1/kv/*key": waitingWrite + "cas ~flags ~strict If-Match If-None-Match Idempotency-Key",
 	"PUT /v1/txn":        waitingWrite + "Idempotency-Key",
@@ -37,13 +37,13 @@ var promisesOfRoutes = map[string]string{
 	"POST /v1/plan/keys": "",
 	"PUT /v1/move":       waitingWrite,
 
-	"GET /v1/search/*prefix":  blockingRead + "rev limit ~after",
+	"GET /v1/search/*prefix":  blockingRead + "rev limit ~after ~before ~reverse",
 	"GET /v1/locks/*prefix":   blockingRead,
 	"GET /v1/bulk/*prefix":    blockingRead + "rev",
 	"PUT /v1/bulk/*prefix":    waitingWrite,
 	"PUT /v1/deploy/*prefix":  waitingWrite + "cas Idempotency-Key",
 	"GET /v1/history/*key":    blockingRead + "from to limit",
-	"GET /v1/changes/*prefix": blockingRead + "from to limit ~stream init",
+	"GET /v1/changes/*prefix": blockingRead + "from to limit ~stream init progress",
 	"POST /v1/syntax/yaml":    "",
 
 	"PUT /v1/lock/*key":           "",
@@ -148,6 +148,7 @@ var promisesOfRoutes = map[string]string{
 	"DELETE /v1/operator/lost-security":        "cas",
 	"DELETE /v1/operator/fenced/*name":         "",
 	"POST /v1/operator/lock-pause":             "",
+	"POST /v1/operator/compact":                "rev",
 	"POST /v1/operator/advance-revision":       "after",
 	"GET /v1/operator/diagnostics":             "",
 	"GET /v1/operator/recovery":                "",
@@ -296,6 +297,7 @@ var complaints = map[string]string{
 	"consistent": "Cannot specify ?stale with ?consistent", "acquire": "missing session", "release": "missing session",
 	headerMinIndex: "Invalid min_index",
 	"incr":         "Unexpected body", "renew": "Unexpected body", "min": "only apply to incr", "max": "only apply to incr",
+	"reverse": "only apply to a listing", "progress": "only apply to a stream",
 }
 
 // optionAsker starts a server, and returns a function that sends it an otherwise valid request with an option.

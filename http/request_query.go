@@ -4,6 +4,7 @@ import (
 	"cmp"
 	nethttp "net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -15,11 +16,7 @@ type Param uint8
 // The known query parameters. A route sees only the parameters that it declares, and
 // request_options.go determines which of the others it rejects. Unknown names are ignored.
 const (
-	ParamDatacenter Param = iota
-	ParamDC
-	ParamNamespace
-	ParamPartition
-	ParamPretty
+	ParamPretty Param = iota
 	ParamRecurse
 	ParamKeys
 	ParamSeparator
@@ -39,8 +36,11 @@ const (
 	ParamTo
 	ParamLimit
 	ParamAfter
+	ParamBefore
+	ParamReverse
 	ParamStream
 	ParamInit
+	ParamProgress
 	ParamCAS
 	ParamFlags
 	ParamAcquire
@@ -84,10 +84,6 @@ const (
 
 // paramNames holds the name of each parameter, as spelled in the OpenAPI description.
 var paramNames = [numParams]string{
-	ParamDatacenter: "datacenter",
-	ParamDC:         "dc",
-	ParamNamespace:  "ns",
-	ParamPartition:  "partition",
 	ParamPretty:     "pretty",
 	ParamRecurse:    "recurse",
 	ParamKeys:       "keys",
@@ -108,6 +104,9 @@ var paramNames = [numParams]string{
 	ParamTo:         "to",
 	ParamLimit:      "limit",
 	ParamAfter:      "after",
+	ParamBefore:     "before",
+	ParamReverse:    "reverse",
+	ParamProgress:   "progress",
 	ParamStream:     "stream",
 	ParamInit:       "init",
 	ParamCAS:        "cas",
@@ -181,9 +180,16 @@ func (s Params) has(p Param) bool { return s&(1<<p) != 0 }
 
 // Sets that several routes share.
 var (
-	paramsEverywhere = ParamSet(ParamDatacenter, ParamDC, ParamNamespace, ParamPartition, ParamPretty, ParamToken)
+	paramsEverywhere = ParamSet(ParamPretty, ParamToken)
 	ParamsOfReads    = ParamSet(ParamStale, ParamConsistent, ParamMaxStale, ParamMinIndex, ParamIndex, ParamWait)
+	// paramsOfRange select a part of a listing, and its order.
+	paramsOfRange = ParamSet(ParamAfter, ParamBefore, ParamReverse, ParamLimit)
+	// paramsOfSwitches are off with a value such as false. Consul's switches, such as stale, are on whatever their value is.
+	paramsOfSwitches = ParamSet(ParamCount, ParamReverse, ParamStream, ParamInit, ParamProgress, ParamStrict, ParamRenew)
 )
+
+// scopeParams select a part of a Consul installation. Only Query.checkScope reads them.
+var scopeParams = [...]string{"datacenter", "dc", "ns", "partition"}
 
 // Query is a parsed query string. It holds the first value of each parameter that the route
 // declares.
@@ -192,6 +198,8 @@ type Query struct {
 	values [numParams]string
 	// undeclared are the parameters that the request has and the route does not declare.
 	undeclared Params
+	// scope holds the values of scopeParams.
+	scope [len(scopeParams)]string
 }
 
 func (q *Query) Has(p Param) bool { return q.given.has(p) }
@@ -212,7 +220,7 @@ func (q *Query) Get(p Param) string {
 // write. For the same reason, a parameter that sets a condition or selects changes may not be
 // repeated with a different value.
 func (q *Query) parse(method, raw string, allowed Params) error {
-	q.given, q.undeclared = 0, 0
+	q.given, q.undeclared, q.scope = 0, 0, [len(scopeParams)]string{}
 	for raw != "" {
 		var pair string
 		pair, raw, _ = strings.Cut(raw, "&")
@@ -223,7 +231,10 @@ func (q *Query) parse(method, raw string, allowed Params) error {
 		}
 		p, known := paramsByName[name]
 		if !known {
-			if err := checkSpelling(method, name, allowed); err != nil {
+			if i := slices.Index(scopeParams[:], name); i >= 0 {
+				plain, _ := unescape(value) // An invalid escape is kept, and names no scope.
+				q.scope[i] = cmp.Or(q.scope[i], plain, value)
+			} else if err := checkSpelling(method, name, allowed); err != nil {
 				return err
 			}
 			continue
@@ -241,12 +252,12 @@ func (q *Query) parse(method, raw string, allowed Params) error {
 		if q.Has(p) && value != q.values[p] {
 			return BadRequest("Invalid " + name + ": it is given more than once, with different values").Advise("give it once")
 		}
-		q.given |= 1 << p
-		q.values[p] = value
-	}
-	// As in Consul, recurse counts whatever its value is, except where that would delete more than was asked.
-	if method == nethttp.MethodDelete && meansFalse(q.Get(ParamRecurse)) {
-		q.given &^= ParamSet(ParamRecurse)
+		// Unlike in Consul, recurse=false does not delete more than was asked.
+		isSwitch := paramsOfSwitches.has(p) || (p == ParamRecurse && method == nethttp.MethodDelete)
+		if !isSwitch || !meansFalse(value) {
+			q.given |= 1 << p
+			q.values[p] = value
+		}
 	}
 	return nil
 }
@@ -315,18 +326,18 @@ func (q *Query) waiting() (wait time.Duration, err error) {
 	return min(max(wait, 0), maxWait), nil
 }
 
-// scope rejects a request that names another datacenter, or a namespace or partition other than the
+// checkScope rejects a request that names another datacenter, or a namespace or partition other than the
 // default.
-func (q *Query) scope(datacenter string, h nethttp.Header) error {
-	dc := cmp.Or(q.Get(ParamDatacenter), q.Get(ParamDC))
+func (q *Query) checkScope(datacenter string, h nethttp.Header) error {
+	dc, namespace, partition := cmp.Or(q.scope[0], q.scope[1]), q.scope[2], q.scope[3]
 	if dc != "" && dc != datacenter {
 		return errNoDatacenter
 	}
 	for _, s := range [...]struct {
 		name, value string
 	}{
-		{"ns", q.Get(ParamNamespace)},
-		{"partition", q.Get(ParamPartition)},
+		{"ns", namespace},
+		{"partition", partition},
 		{"X-Consul-Namespace", headerValue(h, "X-Consul-Namespace")},
 		{"X-Consul-Partition", headerValue(h, "X-Consul-Partition")},
 	} {

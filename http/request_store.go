@@ -103,22 +103,6 @@ func (r *requestStore) WriteSnapshot(ctx context.Context, begin func(revision ui
 	return cmp.Or(refused, err)
 }
 
-// Export implements guard.Store.
-func (r *requestStore) Export(ctx context.Context, prefix string, revision uint64, fn func(command.Record) error) error {
-	switch {
-	case r.checks == byGuard:
-		return r.x.VisibleSubsetError(r.next.Export(ctx, prefix, revision, fn))
-	case r.listing != nil:
-		return exportByPages(ctx, r, prefix, revision, fn)
-	}
-	return r.next.Export(ctx, prefix, revision, func(rec command.Record) error {
-		if err := r.checkMode(); err != nil {
-			return err
-		}
-		return fn(rec)
-	})
-}
-
 // Restore implements guard.Store. uploadBody repeats the check while the file arrives, and the node afterwards.
 func (r *requestStore) Restore(ctx context.Context, snapshotFile io.Reader) (uint64, error) {
 	if r.dryRun {

@@ -12,26 +12,43 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/fastconn"
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
-	"github.com/holdfast-db/holdfast/http/internal/largeitem"
 	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
+	"github.com/holdfast-db/holdfast/internal/httpwire/splice"
+	"github.com/holdfast-db/holdfast/internal/util/tcpopt"
 )
 
 // resetReply discards the buffered response body.
 func (x *Exchange) resetReply() {
-	x.out, x.more, x.shared, x.gathered = x.out[:0], nil, nil, 0
+	x.out = x.out[:0]
+	x.shared.Reset()
 }
 
 // buffered returns the size of the buffered response body.
-func (x *Exchange) buffered() int64 { return x.gathered + int64(len(x.out)) }
+func (x *Exchange) buffered() int64 { return int64(len(x.out) + x.shared.Size()) }
 
-// writeBuffered sends the buffered response body.
-func (x *Exchange) writeBuffered() error {
-	for _, b := range x.more {
-		if err := x.write(b); err != nil {
+// writeParts sends b with the values that belong into it.
+func (x *Exchange) writeParts(b []byte, values *splice.List) error {
+	if values.Size() == 0 {
+		return x.write(b)
+	}
+	x.limitUnsent()
+	for part := range values.Parts(b) {
+		x.extendWriteDeadline()
+		if err := x.write(part); err != nil {
 			return err
 		}
 	}
-	return x.write(x.out)
+	return nil
+}
+
+// maxUnsent limits the part of a large response that the kernel holds for a slow client. Socket buffers
+// count toward the memory limit of a container.
+const maxUnsent = 16 << 10
+
+func (x *Exchange) limitUnsent() {
+	if conn, ok := x.Context().Value(connectionKey{}).(*countedConn); ok {
+		_ = tcpopt.LimitUnsent(conn, maxUnsent) // the response does not depend on it
+	}
 }
 
 // sendInChunks prepares for a body of unknown length. net/http needs no such notice.
@@ -39,17 +56,6 @@ func (x *Exchange) sendInChunks() {
 	if w, ok := x.Writer.(*fastconn.Response); ok {
 		w.SendInChunks()
 	}
-}
-
-// extendBuffer starts a new buffer if the current one is full, so that a large response grows
-// without being copied.
-func (x *Exchange) extendBuffer() {
-	if len(x.out) < pieceSize {
-		return
-	}
-	x.gathered += int64(len(x.out))
-	x.more = append(x.more, x.out)
-	x.out = make([]byte, 0, pieceSize+pieceSize/8)
 }
 
 // Header values that never change. net/http copies them.
@@ -81,7 +87,7 @@ func (x *Exchange) reply(status int, kind []string) error {
 		x.account.ChargeResponse(size)
 	}
 	x.begin(status)
-	_ = x.writeBuffered() // fails only if the client is gone
+	_ = x.writeParts(x.out, &x.shared) // fails only if the client is gone
 	x.endIndented()
 	return nil
 }
@@ -89,7 +95,7 @@ func (x *Exchange) reply(status int, kind []string) error {
 // replyJSON sends the buffered body as JSON, indented if the request has the pretty parameter.
 func (x *Exchange) replyJSON(status int) error {
 	x.indentReply()
-	if x.indenter != nil && x.gathered == 0 && len(x.out) <= pieceSize {
+	if x.indenter != nil && x.shared.Size() == 0 && len(x.out) <= pieceSize {
 		x.out = append(append(x.out[:0:0], x.indenter.Indent(x.out)...), '\n')
 		x.indenter = nil
 	}
@@ -116,7 +122,9 @@ func (x *Exchange) ReplyValue(v any) error { return x.replyStatus(nethttp.Status
 
 // ReplyBytes sends body with status 200, without copying it.
 func (x *Exchange) ReplyBytes(contentType string, body []byte) error {
-	x.more, x.gathered = [][]byte{body}, int64(len(body))
+	pooled := x.out
+	defer func() { x.out = pooled }()
+	x.out = body
 	return x.reply(nethttp.StatusOK, []string{contentType})
 }
 
@@ -126,7 +134,8 @@ func (x *Exchange) replyStatus(status int, v any) error {
 	if err != nil {
 		return err
 	}
-	x.out = append(x.out[:0], b...)
+	x.resetReply()
+	x.out = append(x.out, b...)
 	return x.replyJSON(status)
 }
 
@@ -160,11 +169,11 @@ func (x *Exchange) begin(status int) {
 // write sends b in pieces. Each piece of a large response gets its own deadline, so a slow client
 // can finish while a stalled client times out.
 func (x *Exchange) write(b []byte) error {
-	long := x.gathered > 0 || len(b) > pieceSize
+	long := len(b) > pieceSize || x.indenter != nil
 	for len(b) > 0 {
 		n := min(len(b), pieceSize)
 		if x.indenter != nil {
-			n = min(n, largeitem.MinSize) // each watcher indents its own copy
+			n = min(n, splice.MinSize) // each watcher indents its own copy
 		}
 		if long {
 			x.extendWriteDeadline()
@@ -207,6 +216,9 @@ func (x *Exchange) fail(err error) {
 	x.requestID()
 	if x.Request.Method == nethttp.MethodGet {
 		err = x.s.explainAbandoned(err)
+	}
+	if stale, ok := errors.AsType[*tooStaleError](err); ok {
+		x.ReadHeaders(&stale.info, 0)
 	}
 	p, known := explain(err)
 	if !known {

@@ -46,27 +46,33 @@ func (x *Exchange) clusterHeader(id string) {
 	}
 }
 
-// ReadHeaders sets the headers that describe the index, source and staleness of a read, and returns
-// the index as an entity tag. An index of 0, as for a failed read, omits X-Consul-Index. This is
-// the hot path, so all numbers share one string allocation.
-func (x *Exchange) ReadHeaders(info *command.ReadInfo, index uint64) (tag string) {
-	var scratch [80]byte
-	b := append(scratch[:0], '"')
-	b = jsonenc.AppendUint(b, index)
-	b = append(b, '"')
+// ReadHeaders sets the headers that describe the index, source and staleness of a read.
+// An index of 0, as for a failed read, omits X-Consul-Index.
+func (x *Exchange) ReadHeaders(info *command.ReadInfo, index uint64) {
+	x.readHeaders(info, index, false)
+}
+
+// readHeaders is like ReadHeaders. With tagged, it also sets and returns the ETag. This is the hot path, so all
+// values share one allocation.
+func (x *Exchange) readHeaders(info *command.ReadInfo, index uint64, tagged bool) (tag string) {
+	var scratch [120]byte
+	b := jsonenc.AppendUint(scratch[:0], index)
 	endIndex := len(b)
 	b = jsonenc.AppendUint(b, milliseconds(info.LastContact))
 	endContact := len(b)
 	b = jsonenc.AppendUint(b, info.Revision)
 	endApplied := len(b)
 	if info.StalenessKnown {
-		// Staleness is an upper bound, so round it up.
-		b = jsonenc.AppendUint(b, milliseconds(info.Staleness+time.Millisecond-1))
+		b = appendMilliseconds(b, info.Staleness)
+	}
+	endStaleness := len(b)
+	if tagged {
+		b = x.appendEntityTag(b)
 	}
 	all := string(b)
 
 	if index > 0 {
-		x.SetHeader("X-Consul-Index", all[1:endIndex-1])
+		x.SetHeader("X-Consul-Index", all[:endIndex])
 	}
 	x.SetHeader("X-Consul-Knownleader", strconv.FormatBool(info.KnownLeader))
 	if info.WrongCluster {
@@ -77,17 +83,25 @@ func (x *Exchange) ReadHeaders(info *command.ReadInfo, index uint64) (tag string
 	x.SetHeader("X-Holdfast-Node", info.Node)
 	x.SetHeader("X-Holdfast-Site", info.Site)
 	if info.StalenessKnown {
-		x.SetHeader("X-Holdfast-Staleness", all[endApplied:])
+		x.SetHeader("X-Holdfast-Staleness", all[endApplied:endStaleness])
 	} else {
 		x.SetHeader("X-Holdfast-Staleness", "unknown")
 		if !info.FreshAsOf.IsZero() {
 			x.SetHeader("X-Holdfast-Fresh-As-Of", info.FreshAsOf.UTC().Format(time.RFC3339Nano))
 		}
 	}
-	return all[:endIndex]
+	if tagged {
+		x.SetHeader("Etag", all[endStaleness:])
+	}
+	return all[endStaleness:]
 }
 
 func milliseconds(d time.Duration) uint64 { return uint64(max(d, 0) / time.Millisecond) }
+
+// appendMilliseconds appends a staleness. That is an upper bound, so it is rounded up.
+func appendMilliseconds(b []byte, staleness time.Duration) []byte {
+	return jsonenc.AppendUint(b, milliseconds(staleness+time.Millisecond-1))
+}
 
 // statusHeaders sets the read headers for a response that is based on the node's status rather than
 // on a view.

@@ -7,8 +7,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
 	"github.com/holdfast-db/holdfast/http/internal/kvjson"
-	"github.com/holdfast-db/holdfast/http/internal/largeitem"
 	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
+	"github.com/holdfast-db/holdfast/internal/httpwire/splice"
 )
 
 // A response that lists records, names or changes is a JSON array or, for Holdfast's Go client, a
@@ -41,13 +41,23 @@ func (x *Exchange) separate(n uint64) {
 	}
 }
 
-func (x *Exchange) addRecord(r *command.Record) { x.out = x.appendRecord(x.out, r) }
-
-func (x *Exchange) appendRecord(b []byte, r *command.Record) []byte {
-	if x.compact {
-		return compact.AppendRecord(b, r)
+// sharedValues returns the list of the values that x.out shares with other requests. Sharing pays for a request that waits or
+// asks for changes, because many others receive the same values. A watcher may also read its keys again without
+// waiting, so every request shares a value that is larger than a page.
+func (x *Exchange) sharedValues() *splice.List {
+	x.shared.From = streamPiece + 1
+	if x.Query.Among(ParamSet(ParamIndex, ParamWait, ParamFrom)) != 0 {
+		x.shared.From = splice.MinSize
 	}
-	return kvjson.AppendEntry(b, r)
+	return &x.shared
+}
+
+func (x *Exchange) addRecord(r *command.Record) {
+	if x.compact {
+		x.out = compact.AppendRecord(x.out, r, x.sharedValues())
+	} else {
+		x.out = kvjson.AppendEntry(x.out, r, x.sharedValues())
+	}
 }
 
 func (x *Exchange) addName(name string) {
@@ -59,18 +69,11 @@ func (x *Exchange) addName(name string) {
 }
 
 func (x *Exchange) addChange(c *compact.Change) {
-	if largeitem.Is(c) && x.isWatcher() {
-		x.addShared(*c, x.appendChange)
-	} else {
-		x.out = x.appendChange(x.out, c)
-	}
-}
-
-func (x *Exchange) appendChange(b []byte, c *compact.Change) []byte {
 	if x.compact {
-		return compact.AppendChange(b, c)
+		x.out = compact.AppendChange(x.out, c, x.sharedValues())
+	} else {
+		x.out = kvjson.AppendChange(x.out, c, x.sharedValues())
 	}
-	return kvjson.AppendChange(b, c)
 }
 
 // listKind returns the content type of the response's list.

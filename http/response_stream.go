@@ -16,29 +16,36 @@ func newPageSlots() *fair.Semaphore {
 	return fair.NewSemaphore(int64(max(1, runtime.GOMAXPROCS(0)/2)), 0)
 }
 
-// stream sends a large list whose first page is in x.out. While x.read.hasNextPage is set,
+// streamList is stream for a list from response_list.go.
+func (x *Exchange) streamList(next func() error) error {
+	x.indentReply()
+	return x.stream(x.listKind(), next)
+}
+
+// stream sends a large response whose first page is in x.out. While x.read.hasNextPage is set,
 // it calls the given function to build the following page in x.out. It holds only one page at a
 // time and proceeds at the client's pace, so slow clients cost little more than their connections.
 // If building a page fails, stream aborts the connection, which is the only way to signal that the
-// body is incomplete.
-func (x *Exchange) stream(next func() error) error {
+// body is incomplete. It also does so if the token loses the right to keys under x.read.key, because later
+// pages would omit them.
+func (x *Exchange) stream(kind []string, next func() error) error {
 	if x.s.knowsCorruption() {
 		if err := x.tryPages(next); err != nil {
 			delete(x.Writer.Header(), "X-Consul-Index")
 			return x.s.explainAbandoned(err)
 		}
 	}
-	x.Writer.Header()["Content-Type"] = x.listKind()
+	x.Writer.Header()["Content-Type"] = kind
+	x.limitUnsent()
 	x.sendInChunks()
 	x.begin(nethttp.StatusOK)
 	if x.Context().Value(headKey{}) != nil {
 		x.Writer.WriteHeaderNow()
 		return nil
 	}
-	x.indentReply()
-	for {
+	for who := x.Identity(); ; {
 		x.extendWriteDeadline()
-		if x.writeBuffered() != nil {
+		if x.writeParts(x.out, &x.shared) != nil {
 			return nil // the client is gone
 		}
 		x.chargePiece(int(x.buffered()))
@@ -48,7 +55,11 @@ func (x *Exchange) stream(next func() error) error {
 		}
 		x.betweenPages()
 		x.read.from = x.read.to
-		if err := next(); err != nil {
+		err := next()
+		if now := x.Identity(); err == nil && now != who && now.HidesMoreThan(who.Authorizer, x.Root()+x.read.key) {
+			err = command.ErrForbidden
+		}
+		if err != nil {
 			x.Log().Debug("streaming response was interrupted", "path", x.Request.URL.Path, "error", err)
 			panic(nethttp.ErrAbortHandler)
 		}
@@ -61,15 +72,14 @@ func (s *Server) knowsCorruption() bool { return len(s.status.ReplicaStatus().Da
 
 // tryPages builds and discards the pages after the one in x.out.
 func (x *Exchange) tryPages(next func() error) error {
-	first, position := append(slices.Concat(x.more...), x.out...), x.read.listing
+	first, shared, position := slices.Clone(x.out), x.shared, x.read.listing
 	for x.read.hasNextPage {
 		x.read.from = x.read.to
 		if err := next(); err != nil {
 			return err
 		}
 	}
-	x.resetReply()
-	x.out, x.read.listing = first, position
+	x.out, x.shared, x.read.listing = first, shared, position
 	return nil
 }
 

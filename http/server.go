@@ -51,8 +51,8 @@ type Config struct {
 	// several records of this size in memory. The default is twice MaxValue plus 64 KiB, which
 	// leaves room for base64 and the key.
 	MaxRecord int64
-	// MaxReply limits the response to a read-only transaction, and the changes of a single
-	// revision, in bytes. The default is 256 MiB. Key listings are streamed and have no limit.
+	// MaxReply limits the response to a read-only transaction in bytes. The default is 256 MiB.
+	// Listings of keys and changes are streamed, and have no limit.
 	MaxReply int64
 	// MaxHeaderBytes limits the request line and headers, and therefore also the escaped length of
 	// a key. The default is 64 KiB.
@@ -123,6 +123,7 @@ const (
 	defaultMaxReply       = 256 << 20
 	defaultMaxHeaderBytes = 64 << 10
 	defaultBodyTimeout    = 30 * time.Second
+	defaultIdleTimeout    = 2 * time.Minute
 	// recordAllowance is the room in an imported record or a transaction for everything but its largest value.
 	recordAllowance = 64 << 10
 )
@@ -137,7 +138,7 @@ func (c *Config) fill() {
 	fill(&c.ReadHeaderTimeout, 10*time.Second)
 	fill(&c.BodyTimeout, defaultBodyTimeout)
 	fill(&c.WriteTimeout, 30*time.Second)
-	fill(&c.IdleTimeout, 2*time.Minute)
+	fill(&c.IdleTimeout, defaultIdleTimeout)
 	fill(&c.Linger, 100*time.Millisecond)
 	fill(&c.SessionTTLMin, DefaultSessionTTLMin)
 	fill(&c.OnceRetention, DefaultOnceRetention)
@@ -207,7 +208,8 @@ type Server struct {
 	stopping context.Context
 	stop     context.CancelFunc
 
-	readiness readiness
+	readiness         readiness
+	stalenessMonitors stalenessMonitors
 	// outdated is the revision below which a query for something missing does not wait; see trackOutdated.
 	outdated atomic.Uint64
 	// mayBeStale is set when a blocking query or a lock notices staleness, until a consistent read succeeds. Only then does readTarget look for locks.

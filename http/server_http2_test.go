@@ -262,14 +262,7 @@ func TestBothProtocols_KeepAnIdleFeedOpen(t *testing.T) {
 
 func TestBothProtocols_DropASlowReaderWithoutDelayingOthers(t *testing.T) {
 	inBothProtocols(t, func(t *testing.T, r *remote) {
-		ended := make(chan error, 1)
-		r.n.export = func(fn func(command.Record) error) (err error) {
-			for i := 0; i < 1000 && err == nil; i++ {
-				err = fn(command.Record{Key: "k", Value: make([]byte, streamPiece)})
-			}
-			ended <- err
-			return err
-		}
+		putPages(r.n, 1000)
 		r.serve()
 		began, unread := time.Now(), r.open(r.root, "GET", "/v1/bulk/", nil)
 		defer unread.Body.Close()
@@ -278,8 +271,9 @@ func TestBothProtocols_DropASlowReaderWithoutDelayingOthers(t *testing.T) {
 		if time.Since(began) > 2*time.Second {
 			t.Errorf("another request was served after %v", time.Since(began))
 		}
-		if err := <-ended; err == nil || time.Since(began) > 2*r.cfg.WriteTimeout {
-			t.Errorf("the export has ended after %v with %v", time.Since(began), err)
+		time.Sleep(2 * r.cfg.WriteTimeout) // virtual
+		if n, err := io.Copy(io.Discard, unread.Body); err == nil {
+			t.Errorf("the export has waited for its reader, and sent %d bytes", n)
 		}
 	})
 }

@@ -107,6 +107,9 @@ func TestOpenAPI_MatchesRoutes(t *testing.T) {
 					exp = append(exp, paramNames[p])
 				}
 			}
+			if !rt.unscoped {
+				exp = append(exp, scopeParams[:]...)
+			}
 			slices.Sort(got)
 			slices.Sort(exp)
 			if !slices.Equal(got, exp) {

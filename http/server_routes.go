@@ -84,8 +84,8 @@ func (rt *route) hasDryRun() bool {
 
 // The sets of parameters that routeTable uses, in addition to those of reads and waits.
 var (
-	paramsOfGetKey = ParamsOfReads |
-		ParamSet(ParamRecurse, ParamKeys, ParamCount, ParamSeparator, ParamRaw, ParamRev, ParamLimit, ParamAfter, ParamSession, ParamHeld)
+	paramsOfGetKey = ParamsOfReads | paramsOfRange |
+		ParamSet(ParamRecurse, ParamKeys, ParamCount, ParamSeparator, ParamRaw, ParamRev, ParamSession, ParamHeld)
 	paramsOfPutKey = ParamsOfWaits |
 		ParamSet(ParamCAS, ParamFlags, ParamAcquire, ParamRelease, ParamStrict, ParamTTL, ParamIncr, ParamMin, ParamMax, ParamRenew)
 	// Consul's clients send paramsOfConsulStatus to the status routes. Consul does not apply them there either.
@@ -114,7 +114,7 @@ func (s *Server) routeTable() []route {
 		}},
 		{"POST", "/v1/plan/keys", asDryRun(s.planKeys), RuleData, Options{Edge: true, Effects: onlyChecked}},
 		{"GET", "/v1/search/*prefix", s.getSearch, RuleData, Options{
-			Params: ParamsOfReads | ParamSet(ParamQ, ParamIn, ParamMatch, ParamSeparator, ParamRev, ParamLimit, ParamAfter, ParamHeld),
+			Params: ParamsOfReads | paramsOfRange | ParamSet(ParamQ, ParamIn, ParamMatch, ParamSeparator, ParamRev, ParamHeld),
 			Edge:   true,
 		}},
 		{"GET", "/v1/bulk/*prefix", s.getBulk, RuleData, Options{Params: ParamsOfReads | ParamSet(ParamRev, ParamPartial, ParamHeld), Edge: true}},
@@ -123,7 +123,7 @@ func (s *Server) routeTable() []route {
 			Params: ParamsOfReads | ParamSet(ParamFrom, ParamTo, ParamLimit, ParamIn, ParamRecurse), Edge: true,
 		}},
 		{"GET", "/v1/changes/*prefix", s.getChanges, RuleData, Options{
-			Params: ParamsOfReads | ParamSet(ParamFrom, ParamTo, ParamLimit, ParamStream, ParamInit, ParamHeld),
+			Params: ParamsOfReads | ParamSet(ParamFrom, ParamTo, ParamLimit, ParamStream, ParamInit, ParamProgress, ParamHeld),
 			Edge:   true,
 		}},
 
@@ -163,6 +163,9 @@ func (s *Server) routeTable() []route {
 		}},
 		{"POST", "/v1/operator/raft/transfer-leader", s.transferLeader, RuleOperatorWrite, Options{
 			Params: ParamSet(ParamID), Action: "an operator transferred leadership",
+		}},
+		{"POST", "/v1/operator/compact", s.postCompact, RuleOperatorWrite, Options{
+			Params: ParamSet(ParamRev, ParamWait), Effects: AlwaysChecked, Action: "an operator compacted history",
 		}},
 		{"GET", "/v1/operator/autopilot/configuration", SettingsHandler(readAutopilot), RuleOperatorRead, Options{Params: ParamsOfReads}},
 		{"PUT", "/v1/operator/autopilot/configuration", s.putAutopilot, RuleOperatorWrite, Options{

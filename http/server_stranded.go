@@ -1,6 +1,7 @@
 package http
 
 import (
+	"context"
 	nethttp "net/http"
 	"sync/atomic"
 	"time"
@@ -74,12 +75,18 @@ func (s *Server) watchReadiness() {
 	})
 }
 
-// dismissal returns a channel that is closed when a request that waits in the given mode must end.
-func (s *Server) dismissal(mode command.ReadMode) <-chan struct{} {
-	if mode == command.ReadStale {
+// dismissal returns a channel that is closed when a request that waits in the given mode must end with the
+// result of dismiss. A stale read ends only if it passes its max_stale.
+func (x *Exchange) dismissal(mode command.ReadMode) <-chan struct{} {
+	switch {
+	case mode != command.ReadStale:
+		return x.s.readiness.dismissal.Wait()
+	case x.maxStale == 0:
 		return nil
+	case x.staleness == nil:
+		x.staleness = x.s.stalenessMonitors.join(x.s.unguarded, x.maxStale)
 	}
-	return s.readiness.dismissal.Wait()
+	return x.staleness.ctx.Done()
 }
 
 // dismiss closes the connection after this response, and returns the error for a dismissed request.
@@ -89,6 +96,9 @@ func (x *Exchange) dismiss() error {
 		shared.Dismiss()
 	} else {
 		x.SetHeader("Connection", "close")
+	}
+	if x.staleness != nil {
+		return context.Cause(x.staleness.ctx)
 	}
 	return command.ErrNoLeader
 }

@@ -82,30 +82,21 @@ func TestOversizedBody_GetsNo100Continue(t *testing.T) {
 // The client requests a large export and reads none of it.
 func TestServer_DisconnectsClientThatDoesNotRead(t *testing.T) {
 	n := newFakeNode()
-	ended := make(chan error, 1)
-	n.export = func(fn func(command.Record) error) error {
-		r := command.Record{Key: "k", Value: make([]byte, 64<<10)}
-		for range 10000 {
-			if err := fn(r); err != nil {
-				ended <- err
-				return err
-			}
-		}
-		ended <- nil
-		return nil
-	}
-	n.revision = 1
+	putPages(n, 2000)
 	s := newTestServer(t, n, func(c *Config) { c.WriteTimeout = 100 * time.Millisecond })
 	l, _ := listen(t, s)
 	c := dial(t, l)
 	_, _ = io.WriteString(c, "GET /v1/bulk/ HTTP/1.1\r\nHost: localhost\r\n\r\n")
-	select {
-	case err := <-ended:
-		if err == nil {
-			t.Error("all of it went into a client that read nothing")
+	if _, err := c.Read(make([]byte, 1)); err != nil {
+		t.Fatal(err)
+	}
+	for deadline, poll := time.Now().Add(10*time.Second), time.Tick(10*time.Millisecond); s.metrics.inFlight.Load() > 0; <-poll {
+		if time.Now().After(deadline) {
+			t.Fatal("still writing")
 		}
-	case <-time.After(10 * time.Second):
-		t.Error("still writing")
+	}
+	if n, _ := io.Copy(io.Discard, c); n > 2000*streamPiece {
+		t.Error("all of it went into a client that read nothing")
 	}
 }
 

@@ -76,7 +76,7 @@ func (w *lockWaiter) attempt() (held, again bool, err error) {
 		x.pending.deadline = time.Now().Add(max(time.Until(x.start.Add(command.LockFreshness)), 0) + freshnessRecheck)
 	}
 
-	dismissed := x.s.dismissal(command.ReadDefault)
+	dismissed := x.dismissal(command.ReadDefault)
 	if err := x.sleep(changed, dismissed, command.WithRoot(c, w.root)); err != nil {
 		return false, false, err
 	}

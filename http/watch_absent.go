@@ -62,7 +62,7 @@ func (x *Exchange) prefixStayedEmpty(v command.View) bool {
 	if x.read.index-after > maxSearchedRevisions {
 		return false
 	}
-	listed := v.ScanKeysAt(prefix, "", x.known, func(string, uint64) bool {
+	listed := v.ScanKeysAt(command.Range{Prefix: prefix}, x.known, func(string, uint64) bool {
 		changed = true
 		return false
 	})

@@ -28,7 +28,7 @@ const (
 type pending struct {
 	deadline time.Time       // when the wait ends
 	left     <-chan struct{} // closed when a lock's waiter leaves its queue through this node
-	// dismissed is the result of Server.dismissal. local is set if a dismissed query still gets a last, local read.
+	// dismissed is the result of Exchange.dismissal. local is set if a dismissed query still gets a last, local read.
 	dismissed <-chan struct{}
 	local     bool
 	// revision and history are those of the first read.
@@ -189,7 +189,7 @@ func (x *Exchange) readAndSleep(t command.Target, mode command.ReadMode, read fu
 		return false, err
 	}
 
-	x.pending.dismissed = x.s.dismissal(mode) // only now, because the read may have outlasted an outage
+	x.pending.dismissed = x.dismissal(mode) // only now, because the read may have outlasted an outage
 	if x.read.locked {
 		defer x.noteWaiter(x.read.key, x.Query.Get(ParamSession))(0)
 	}

@@ -13,15 +13,15 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/feed"
-	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
 	"github.com/holdfast-db/holdfast/internal/httpwire/heartbeat"
+	"github.com/holdfast-db/holdfast/internal/httpwire/splice"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
 const (
-	// heartbeatInterval is the time between two heartbeats of a feed, unless the client is the Go client.
+	// heartbeatInterval is the time between two heartbeats of a feed, unless the client asks for one every second.
 	heartbeatInterval = 15 * time.Second
 	// replayPoll is how often a feed looks for changes that an edge has yet to replay.
 	replayPoll = 250 * time.Millisecond
@@ -39,7 +39,9 @@ type feedRequest struct {
 	resumed bool // the request has a Last-Event-ID
 
 	interval  time.Duration   // between two heartbeats
-	dismissed <-chan struct{} // the result of Server.dismissal
+	due       time.Time       // when the next heartbeat is
+	freshAsOf time.Time       // the events so far include all writes before this time; zero if that is unknown
+	dismissed <-chan struct{} // the result of Exchange.dismissal
 
 	// subsetChanged is closed when the subset of an edge may have changed, and is nil on a member.
 	subsetChanged <-chan struct{}
@@ -61,14 +63,14 @@ func (x *Exchange) wantsFeed() bool {
 var (
 	kindEvents        = []string{"text/event-stream"}
 	kindCompactEvents = []string{compact.StreamType}
-	headNoStore       = []string{"no-store"}
 	headNo            = []string{"no"}
 )
 
 // getFeed streams the changes under prefix until the client disconnects, the server stops, the next
 // change has been compacted, or an edge no longer holds the keys.
 func (s *Server) getFeed(x *Exchange, prefix string) error {
-	f := &feedRequest{FullPrefix: x.Root() + prefix, x: x, prefix: prefix}
+	f := &feedRequest{FullPrefix: x.Root() + prefix, Progress: x.Query.Has(ParamProgress), x: x, prefix: prefix}
+	f.Values.From = splice.MinSize
 	opts, err := x.prefixReadOptions(prefix)
 	var placed bool
 	if err == nil {
@@ -104,15 +106,21 @@ func (s *Server) getFeed(x *Exchange, prefix string) error {
 	x.ReadHeaders(&info, max(applied, 1))
 	x.oldestHeader(&info)
 	h := x.Writer.Header()
-	h["Content-Type"], h["Cache-Control"] = kindEvents, headNoStore
+	h["Content-Type"] = kindEvents
 	// A proxy may buffer or rewrite a stream whose type it does not know.
 	f.Compact = strings.HasPrefix(headerValue(x.Request.Header, "Accept"), compact.StreamType+",") && !proxied(x.Request.Header)
 	if f.Compact {
 		h["Content-Type"] = kindCompactEvents
 	}
 	h["X-Accel-Buffering"] = headNo // tells proxies not to buffer events
-	f.interval, f.dismissed = heartbeatInterval, s.dismissal(opts.Mode)
-	if x.ifStranded != "" {
+	f.interval, f.dismissed = heartbeatInterval, x.dismissal(opts.Mode)
+	if !placed {
+		f.noteStaleness(&info)
+	}
+	if f.Progress {
+		x.SetHeader("X-Holdfast-Progress", "true") // an older node ignores the parameter
+	}
+	if f.Progress || x.ifStranded != "" {
 		f.interval = heartbeat.Interval
 		x.SetHeader(heartbeat.Header, heartbeat.InBody)
 	}
@@ -151,7 +159,7 @@ func (f *feedRequest) reportReplacement() {
 // has not yet received. A stream that has begun could not tell the client why it should try another node.
 func (f *feedRequest) checkNextEvent(v command.View) (err error) {
 	if f.listing {
-		err = v.ScanAt(f.prefix, f.listed, f.Pos.Revision, func(command.Record) bool { return false })
+		err = v.ScanAt(command.Range{Prefix: f.prefix, After: f.listed}, f.Pos.Revision, func(command.Record) bool { return false })
 	} else {
 		err = v.ChangesAfter(f.prefix, f.Pos, f.Pos.Revision+1, func(command.Change) bool { return false })
 	}
@@ -205,26 +213,12 @@ func (f *feedRequest) resume(id string) (err error) {
 	case inside:
 		n, err = strconv.ParseUint(k, 10, 32)
 		f.Pos.K = uint32(n)
+		f.Unfinished = f.Pos.Revision
 	}
 	if err != nil || (listing && inside) {
 		return wrong
 	}
 	return nil
-}
-
-// rightsComments announces a change of the keys that the token may read, or returns "". It uses comments,
-// because older clients would take an event for a change.
-func (f *feedRequest) rightsComments(before, now *acl.Authorizer) (text string) {
-	if now.HidesMoreThan(before, f.FullPrefix) {
-		text = ": rights lost\n\n"
-	}
-	if before.HidesMoreThan(now, f.FullPrefix) {
-		text += ": rights gained\n\n"
-	}
-	if text != "" {
-		text += ": rules " + rulesID(now, f.FullPrefix) + "\n\n"
-	}
-	return text
 }
 
 // run sends events until the feed ends. If it returns an error, the caller must abort the
@@ -241,13 +235,21 @@ func (f *feedRequest) run() error {
 		return nil
 	}
 
-	due, stranded := time.Now().Add(f.interval), s.readiness.becameStranded.Wait()
+	stranded := s.readiness.becameStranded.Wait()
+	f.due = time.Now()
+	if !f.Progress { // EventSource does not show the staleness in the headers.
+		f.due = f.due.Add(f.interval)
+	}
 	silence := time.NewTimer(f.interval)
 	defer silence.Stop()
 	for s.stopping.Err() == nil && ctx.Err() == nil && f.x.stillAllowed() {
 		dismissed := wake.IsClosed(f.dismissed)
+		if err := f.tooStale(dismissed); err != nil {
+			f.sendError(err)
+			return nil
+		}
 		if dismissed || wake.IsClosed(stranded) {
-			due, stranded = time.Now(), s.readiness.becameStranded.Wait()
+			f.due, stranded = time.Now(), s.readiness.becameStranded.Wait()
 		}
 
 		buffer := feedBuffers.Get().(*[]byte)
@@ -257,20 +259,22 @@ func (f *feedRequest) run() error {
 			retry.Sleep(ctx, replayPoll)
 			err = nil
 		}
-		if err == nil && len(b) == 0 && time.Until(due) <= 0 {
+		if err == nil && len(b) == 0 && time.Until(f.due) <= 0 {
 			if !s.readiness.stranded.Load() && f.rejectUnknownPosition() {
 				return nil
 			}
-			b, due = f.heartbeat(b), time.Now().Add(f.interval)
+			b = f.heartbeat(b, caughtUp && !f.listing)
+		} else if f.Progress && time.Since(f.due) > heartbeatDelay && f.send(f.appendStaleness(nil)) != nil {
+			return nil
 		}
 		if b, err = f.withinSubset(b, err); err != nil {
-			f.Tail = nil
-		} else if f.Tail == nil {
+			f.Values.Reset()
+		} else {
 			b = f.appendDelay(b, caughtUp)
 		}
 
 		if now := f.x.Identity(); now != who {
-			if note := f.rightsComments(who.Authorizer, now.Authorizer); note != "" && f.send([]byte(note)) != nil {
+			if note := f.rightsNotice(who.Authorizer, now.Authorizer); note != nil && f.send(note) != nil {
 				return nil
 			}
 			who = now
@@ -299,7 +303,7 @@ func (f *feedRequest) run() error {
 		if err != nil {
 			return nil // the client gets the error when it reconnects
 		}
-		silence.Reset(time.Until(due))
+		silence.Reset(time.Until(f.due))
 		select {
 		case <-f.Ready():
 		case <-f.subsetChanged:
@@ -313,20 +317,6 @@ func (f *feedRequest) run() error {
 		token.stop()
 	}
 	return nil
-}
-
-// appendDelay appends a comment if the feed has begun to wait for an edge's replay, or has caught up after it.
-func (f *feedRequest) appendDelay(b []byte, caughtUp bool) []byte {
-	switch {
-	case f.delayedUntil == 0:
-	case !f.toldDelay:
-		f.toldDelay = true
-		return append(b, ": replaying\n\n"...)
-	case caughtUp && !f.listing, f.x.s.feeds.Position(&f.Cursor).WholeRevision() >= f.delayedUntil:
-		f.delayedUntil, f.toldDelay = 0, false
-		return append(b, ": replayed\n\n"...)
-	}
-	return b
 }
 
 // noteSubsetChange stops relying on the hub's earlier events if the edge's subset may have changed.
@@ -377,49 +367,27 @@ func (f *feedRequest) rejectUnknownPosition() bool {
 	return true
 }
 
-// sendEvents sends b, and then f.Tail if there is one.
+// sendEvents is like send, for the result of gather.
 func (f *feedRequest) sendEvents(b []byte) error {
-	if err := f.send(b); err != nil || f.Tail == nil {
-		return err
+	if f.IsFull(b) {
+		f.x.limitUnsent()
 	}
-	f.x.limitUnsent()
-	defer func() { f.Tail = nil }()
-	return f.send(f.Tail.Bytes)
+	defer f.Values.Reset()
+	return f.sendParts(b, &f.Values)
 }
 
 // send writes and flushes b. The client has WriteTimeout to accept it.
-func (f *feedRequest) send(b []byte) error {
+func (f *feedRequest) send(b []byte) error { return f.sendParts(b, nil) }
+
+func (f *feedRequest) sendParts(b []byte, values *splice.List) error {
 	f.x.extendWriteDeadline()
-	if err := f.x.write(b); err != nil {
+	if err := f.x.writeParts(b, values); err != nil {
 		return err
 	}
 	// A failed flush cancels the request's context.
 	_ = nethttp.NewResponseController(f.x.Writer).Flush()
-	f.x.chargePiece(len(b))
+	f.x.chargePiece(len(b) + values.Size())
 	return nil
-}
-
-// heartbeat appends an event without data, whose comment states the node's staleness in milliseconds.
-func (f *feedRequest) heartbeat(b []byte) []byte {
-	b = append(b, ":\n: staleness "...)
-	info, err := f.x.s.unguarded.Read(f.x.Context(), command.ReadOptions{Mode: command.ReadStale}, func(command.View) error { return nil })
-	if err == nil && info.StalenessKnown && f.delayedUntil == 0 {
-		b = strconv.AppendUint(b, milliseconds(info.Staleness+time.Millisecond-1), 10) // an upper bound
-	} else {
-		b = append(b, "unknown"...)
-	}
-	if f.x.ifStranded != "" && f.x.s.readiness.stranded.Load() {
-		b = append(b, " stranded"...)
-	}
-	return f.appendPosition(append(b, '\n'))
-}
-
-// appendPosition ends an event without data. Unless the listing is still in progress, the event has the ID at which to resume.
-func (f *feedRequest) appendPosition(b []byte) []byte {
-	if !f.listing {
-		b = feed.AppendID(b, f.x.s.feeds.Position(&f.Cursor))
-	}
-	return append(b, '\n')
 }
 
 // gather appends about feed.ChunkSize bytes of the next events to b and returns the extended buffer. It
@@ -440,20 +408,25 @@ func (f *feedRequest) gather(b []byte) (out []byte, caughtUp bool, err error) {
 // catchUp reads from the store the changes that the hub does not have.
 func (f *feedRequest) catchUp(b []byte) ([]byte, error) {
 	var reached command.Position
+	restore := f.Unfinished
 	b, err := f.read(b, command.ReadOptions{}, func(b []byte, v command.View) ([]byte, error) {
 		var err error
+		f.Unfinished = restore // a read may be repeated
 		reached, err = feed.Scan(v, f.prefix, f.Pos, math.MaxUint64, time.Now(), func(ch *command.Change) (more bool, err error) {
-			if len(b) >= feed.ChunkSize || f.Tail != nil {
+			if f.IsFull(b) {
 				return false, nil
 			}
 			c, err := feed.DescribeChange(v, ch)
-			b = f.AppendBody(feed.AppendID(b, ch.At), &c)
+			b = feed.AppendChange(f.AppendEnd(b, ch.At), ch.At, &c, f.Compact, &f.Values)
+			f.Unfinished = ch.At.Revision
 			return true, err
 		})
-		return b, err
+		return f.AppendEnd(b, reached), err
 	})
 	if err == nil {
 		f.Pos = reached
+	} else {
+		f.Unfinished = restore
 	}
 	return b, err
 }
@@ -467,8 +440,8 @@ func (f *feedRequest) gatherList(b []byte) (out []byte, late bool, err error) {
 	b, err = f.read(b, o, func(b []byte, v command.View) ([]byte, error) {
 		listed, whole = f.listed, true
 		v.BorrowValues()
-		err := v.ScanAt(f.prefix, listed, at, func(r command.Record) bool {
-			if whole = len(b) < feed.ChunkSize && f.Tail == nil; whole {
+		err := v.ScanAt(command.Range{Prefix: f.prefix, After: listed}, at, func(r command.Record) bool {
+			if whole = !f.IsFull(b); whole {
 				b = f.AppendEntry(b, at, &r)
 				listed = r.Key
 			}
@@ -483,7 +456,7 @@ func (f *feedRequest) gatherList(b []byte) (out []byte, late bool, err error) {
 		return b, false, err
 	}
 	f.listed = listed
-	if whole && f.Tail == nil {
+	if whole {
 		f.listing = false
 		b = feed.AppendSync(b, at)
 	}
@@ -511,12 +484,12 @@ func (f *feedRequest) read(b []byte, o command.ReadOptions, fn func([]byte, comm
 	info, err := f.x.Store.Read(ctx, o, func(v command.View) (err error) {
 		after, applied = f.Pos.WholeRevision(), v.Revision()
 		lost = f.Pos.Revision < v.Restored() || v.Given(f.Pos.Revision) != nil
-		f.Tail = nil // a read may be repeated
+		f.Values.Reset() // a read may be repeated
 		out, err = fn(b[:0], v)
 		return err
 	})
-	if err != nil {
-		f.Tail = nil
+	if err != nil || info.History > f.History {
+		f.Values.Reset()
 	}
 	if f.x.awaitsReplay(&info, f.prefix, after) {
 		f.delayedUntil = applied

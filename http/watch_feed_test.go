@@ -390,8 +390,8 @@ func TestFeed_InitListsOneRevisionThenStreams(t *testing.T) {
 		p.release()
 		got := p.take()
 		p.close()
-		if len(got) != len(whole)+2 || !slices.Equal(got[:len(whole)], whole) {
-			t.Fatalf("%d events instead of %d and 2", len(got), len(whole))
+		if len(got) != len(whole)+4 || !slices.Equal(got[:len(whole)], whole) {
+			t.Fatalf("%d events instead of %d, and two changes with their ends", len(got), len(whole))
 		}
 		if tail := brief(t, got[len(whole):]); !strings.HasSuffix(tail, fmt.Sprintf("%d.0 delete l/key 298 (%s)\n", at+2, strings.Repeat("v", 500))) ||
 			!strings.HasPrefix(tail, fmt.Sprintf("%d.0 put l/key 299=new (", at+1)) {
@@ -613,7 +613,7 @@ func TestFeed_SlowClientBlocksNoOthersAndMissesNothing(t *testing.T) {
 			}
 			put(n, "a/big", value)
 			events := quick.take()
-			if len(events) != 1 {
+			if len(events) != 2 { // the change and the end of its revision
 				t.Fatalf("the quick one got %d events for a write", len(events))
 			}
 			want.WriteString(brief(t, events))

@@ -14,7 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/holdfast-db/holdfast/http/internal/largeitem"
+	"github.com/holdfast-db/holdfast/internal/httpwire/splice"
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
@@ -74,7 +74,7 @@ type stalledReader struct {
 }
 
 func (w stalledReader) Write(b []byte) (int, error) {
-	if len(b) >= largeitem.MinSize {
+	if len(b) >= splice.MinSize {
 		w.stalled.Add(1)
 		<-w.ctx.Done()
 	}

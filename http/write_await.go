@@ -229,9 +229,14 @@ func (p siteProgress) add(site string, labels command.Labels, id string, applied
 // applied returns the revision that all sites have applied. There must be at least one site.
 func (p siteProgress) applied() uint64 { return slices.Min(slices.Collect(maps.Values(p.bySite))) }
 
+// behind returns the sites that lack a revision, in order.
+func (p siteProgress) behind(revision uint64) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(p.bySite)), func(site string) bool { return p.bySite[site] >= revision })
+}
+
 // noteMissing sets the fields of a that describe the sites that lack a revision.
 func (p siteProgress) noteMissing(a *command.Awaited, revision uint64) {
-	sites := slices.DeleteFunc(slices.Sorted(maps.Keys(p.bySite)), func(site string) bool { return p.bySite[site] >= revision })
+	sites := p.behind(revision)
 	a.MissingSites, a.MissingCount, a.ClonedEdges = joinFirst(sites), len(sites), joinFirst(slices.Sorted(maps.Keys(p.cloned)))
 }
 

@@ -35,7 +35,8 @@ func TestConditionalWrite_UsesETagAsCAS(t *testing.T) {
 		{"PUT", "a?cas=9&strict", nil, 409, "false", &command.Put{Key: "a", Mode: command.PutCAS, Index: 9}},
 		{"PUT", "a?cas=1&strict", nil, 200, "true", &command.Put{Key: "a", Mode: command.PutCAS, Index: 1}},
 		{"PUT", "a?release=s&strict", nil, 409, "false", &command.Put{Key: "a", Mode: command.PutRelease, Session: "s"}},
-		{"DELETE", "a?cas=9&strict=false", nil, 409, "false", &command.Delete{Key: "a", CAS: true, Index: 9}},
+		{"DELETE", "a?cas=9&strict=true", nil, 409, "false", &command.Delete{Key: "a", CAS: true, Index: 9}},
+		{"DELETE", "a?cas=9&strict=false", nil, 200, "false", &command.Delete{Key: "a", CAS: true, Index: 9}},
 		{"PUT", "a?cas=9", nil, 200, "false", &command.Put{Key: "a", Mode: command.PutCAS, Index: 9}},
 	} {
 		n := newFakeNode()

@@ -30,7 +30,7 @@ func (n *Node) Fatal() <-chan error { return n.env.Fatal() }
 func (n *Node) Failure() error { return n.env.Failure() }
 
 // Diverged returns the first revision at which this node's state is known to differ from the
-// leader's, or 0 if no difference is known. Node.View, Node.Export and Node.WriteSnapshot fail
+// leader's, or 0 if no difference is known. Node.View and Node.WriteSnapshot fail
 // until a state transfer has replaced a diverged state.
 func (n *Node) Diverged() uint64 { return n.env.Facts.Diverged() }
 

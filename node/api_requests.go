@@ -30,11 +30,6 @@ func (n *Node) ReadIndex(ctx context.Context) (ReadIndex, error) {
 	return n.stack.Reads.ReadIndex(ctx)
 }
 
-// Export calls fn for every record under prefix, as of the given revision.
-func (n *Node) Export(ctx context.Context, prefix string, revision uint64, fn func(command.Record) error) error {
-	return n.stack.Guard.Export(ctx, prefix, revision, fn)
-}
-
 // View opens a view of this node's current state.
 func (n *Node) View() (command.View, error) { return n.stack.Guard.View() }
 

@@ -118,9 +118,6 @@ func TestDivergence_MemberRejectsReadsAndRepairsItself(t *testing.T) {
 					t.Errorf("read %+v of wrong contents: %q, %v", o, v, err)
 				}
 			}
-			if err := m.n.Load().Export(t.Context(), "", 0, func(command.Record) error { return nil }); !errors.Is(err, command.ErrDiverged) {
-				t.Errorf("wrong contents are exported: %v", err)
-			}
 			eventually(t, "it is settled who is right", func() bool { return !m.n.Load().MayLead() })
 			if s := m.n.Load().Status(); s.Ready || s.Degraded == "" {
 				t.Errorf("it calls itself ready, or not degraded: %+v", s)

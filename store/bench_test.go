@@ -256,9 +256,9 @@ func BenchmarkFolder(b *testing.B) {
 		}
 		s := benchState(b, keys)
 		const half = "app/4"
-		ten := func(v *View, rev uint64) error {
+		ten := func(v *View, rev uint64, reverse bool) error {
 			n := 0
-			return v.ScanAt(half, "", rev, func(command.Record) bool { n++; return n < 10 })
+			return v.ScanAt(command.Range{Prefix: half, Reverse: reverse}, rev, func(command.Record) bool { n++; return n < 10 })
 		}
 		for _, req := range []struct {
 			name string
@@ -266,8 +266,10 @@ func BenchmarkFolder(b *testing.B) {
 		}{
 			{"its index", func(v *View) error { _, err := v.PrefixRevision(half); return err }},
 			{"its size", func(v *View) error { _, _, err := v.TreeSize(half); return err }},
-			{"ten records", func(v *View) error { return ten(v, v.Revision()) }},
-			{"ten records of the past", func(v *View) error { return ten(v, v.Revision()-1) }},
+			{"ten records", func(v *View) error { return ten(v, v.Revision(), false) }},
+			{"the last ten records", func(v *View) error { return ten(v, v.Revision(), true) }},
+			{"ten records of the past", func(v *View) error { return ten(v, v.Revision()-1, false) }},
+			{"the last ten records of the past", func(v *View) error { return ten(v, v.Revision()-1, true) }},
 		} {
 			b.Run(fmt.Sprintf("%s of %d keys", req.name, keys), func(b *testing.B) {
 				n := 0

@@ -111,7 +111,7 @@ func TestReadCache_HoldsOnlyTheNewestRecordsOfAScan(t *testing.T) {
 	note := func(r command.Record) bool { got += " " + string(r.Value); return true }
 	for range statefile.CacheAfter {
 		got = ""
-		if err := errors.Join(v.ScanAt("scan/", "", past, note), v.Scan("scan/", "", note)); err != nil || got != " old same new same" {
+		if err := errors.Join(v.ScanAt(command.Range{Prefix: "scan/"}, past, note), v.Scan("scan/", "", note)); err != nil || got != " old same new same" {
 			t.Fatalf("got%s, %v", got, err)
 		}
 	}

@@ -82,10 +82,11 @@ func (v *View) errNotBackfilled(rev uint64) error {
 	return command.ErrHistoryAway.With("requested revision %d, but this node only has history from revision %d", rev, v.floor)
 }
 
-// ScanAt is like Scan, but reads the state at revision rev. Its errors are those of GetAt.
-func (v *View) ScanAt(prefix, after string, rev uint64, fn func(command.Record) bool) error {
+// ScanAt calls fn for each record in a range as it was at revision rev. Its errors are those of GetAt.
+func (v *View) ScanAt(keys command.Range, rev uint64, fn func(command.Record) bool) error {
 	records := v.recordScanner()
-	return v.scanAt(prefix, after, rev, func(key string, l located, newest bool) (bool, error) {
+	records.reverse = keys.Reverse
+	return v.scanAt(keys, rev, func(key string, l located, newest bool) (bool, error) {
 		rec, err := records.read(key, &l, newest)
 		return err == nil && fn(*rec), err
 	})
@@ -93,13 +94,13 @@ func (v *View) ScanAt(prefix, after string, rev uint64, fn func(command.Record) 
 
 // ScanKeysAt is like ScanAt, but passes only keys. It reads records only for keys that have changed
 // since rev.
-func (v *View) ScanKeysAt(prefix, after string, rev uint64, fn func(key string, modifyRevision uint64) bool) error {
-	return v.scanAt(prefix, after, rev, func(key string, l located, _ bool) (bool, error) {
+func (v *View) ScanKeysAt(keys command.Range, rev uint64, fn func(key string, modifyRevision uint64) bool) error {
+	return v.scanAt(keys, rev, func(key string, l located, _ bool) (bool, error) {
 		return fn(strings.Clone(key), l.at.Rev), nil
 	})
 }
 
-// ScanChangesAt is like ScanAt, but passes the change that wrote each record. Values are valid
+// ScanChangesAt is like Scan, but passes the change that wrote each record at rev. Values are valid
 // until the view is closed.
 func (v *View) ScanChangesAt(prefix, after string, rev uint64, fn func(command.Change) bool) error {
 	var (
@@ -108,7 +109,7 @@ func (v *View) ScanChangesAt(prefix, after string, rev uint64, fn func(command.C
 		wallOf uint64 // revision of wall; neighbors often share one
 		ahead  pages.ReadAhead
 	)
-	return v.scanAt(prefix, after, rev, func(key string, l located, _ bool) (_ bool, err error) {
+	return v.scanAt(command.Range{Prefix: prefix, After: after}, rev, func(key string, l located, _ bool) (_ bool, err error) {
 		if l.change != nil {
 			c = *l.change
 		} else {
@@ -130,12 +131,13 @@ func (v *View) ScanChangesAt(prefix, after string, rev uint64, fn func(command.C
 
 // scanAt is like scan, but passes the change that was current at rev, and whether it is still the
 // key's newest.
-func (v *View) scanAt(prefix, after string, rev uint64, fn func(key string, l located, newest bool) (bool, error)) error {
+func (v *View) scanAt(keys command.Range, rev uint64, fn func(key string, l located, newest bool) (bool, error)) error {
 	if err := v.checkReadable(rev); err != nil {
 		return err
 	}
 	back := v.lookback(rev)
-	return v.scan(prefix, skipSystem(prefix, after), true, func(key string, l located) (bool, error) {
+	keys.After = skipSystem(keys.Prefix, keys.After)
+	return v.scanRange(keys, rev < v.Revision(), func(key string, l located) (bool, error) {
 		if l.at.Rev <= rev && !l.deleted {
 			return fn(key, l, true)
 		}
@@ -518,7 +520,7 @@ func (s *State) exportPage(page []command.Record, prefix, after string, rev uint
 	}
 	defer v.Close()
 	size := 0
-	err = v.ScanAt(prefix, after, rev, func(rec command.Record) bool {
+	err = v.ScanAt(command.Range{Prefix: prefix, After: after}, rev, func(rec command.Record) bool {
 		page = append(page, rec)
 		size += len(rec.Key) + len(rec.Value)
 		more = len(page) >= exportRecords || size >= exportBytes

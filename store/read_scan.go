@@ -18,6 +18,7 @@ type recordScanner struct {
 	change schema.Change // holds the last record that was read
 
 	// These fields belong to findDeadline.
+	reverse   bool
 	deadlines *pages.Cursor
 	name      []byte
 }
@@ -85,10 +86,10 @@ func (s *recordScanner) expiry(l located) (expiry, error) {
 }
 
 // findDeadline finds the record of key under spaceExpiry. Those records have the same order as their keys,
-// so one cursor follows the scan, and verifies each page once.
+// so one cursor follows an ascending scan, and verifies each page once.
 func (s *recordScanner) findDeadline(key string) (_ located, ok bool, err error) {
 	s.name = append(append(s.name[:0], spaceExpiry...), key...)
-	if s.v.limit > 0 || s.v.buffered(schema.StringOf(s.name)) != nil {
+	if s.reverse || s.v.limit > 0 || s.v.buffered(schema.StringOf(s.name)) != nil {
 		return s.v.find(string(s.name), false)
 	}
 	c := s.deadlines

@@ -231,10 +231,11 @@ func (p *edgePair) reads(m *View, served command.Subset) map[string]func(compare
 		from = c.At
 	}
 	sel, page := command.Versions{Oldest: revision(), Revision: to, Prefix: prefix, From: after, To: []string{"", p.key()}[r.IntN(2)]}, 1+r.IntN(5)
+	keys := command.Range{Prefix: prefix, After: after, Before: sel.To, Reverse: r.IntN(2) == 0}
 	pairs := func(all *[]string) func(string, uint64) bool {
 		return func(key string, rev uint64) bool { *all = append(*all, fmt.Sprint(key, " ", rev)); return true }
 	}
-	named := fmt.Sprintf(" with prefix %q, key %q, after %q, revision %d, from %v, to %d, %+v", prefix, key, after, rev, from, to, sel)
+	named := fmt.Sprintf(" with prefix %q, key %q, after %q, revision %d, from %v, to %d, %+v, %+v", prefix, key, after, rev, from, to, sel, keys)
 	return map[string]func(comparedView) (any, error){
 		"Get" + named:   func(v comparedView) (any, error) { return v.Get(key) },
 		"GetAt" + named: func(v comparedView) (any, error) { return v.GetAt(key, rev) },
@@ -242,7 +243,7 @@ func (p *edgePair) reads(m *View, served command.Subset) map[string]func(compare
 			return collected(func(fn func(command.Record) bool) error { return v.Scan(prefix, after, fn) })
 		},
 		"ScanAt" + named: func(v comparedView) (any, error) {
-			return collected(func(fn func(command.Record) bool) error { return v.ScanAt(prefix, after, rev, fn) })
+			return collected(func(fn func(command.Record) bool) error { return v.ScanAt(keys, rev, fn) })
 		},
 		"ScanChangesAt" + named: func(v comparedView) (any, error) {
 			all, err := collected(func(fn func(command.Change) bool) error { return v.ScanChangesAt(prefix, after, rev, fn) })
@@ -255,7 +256,7 @@ func (p *edgePair) reads(m *View, served command.Subset) map[string]func(compare
 		},
 		"ScanKeys and ScanKeysAt" + named: func(v comparedView) (any, error) {
 			var all []string
-			err := cmp.Or(v.ScanKeys(prefix, after, pairs(&all)), v.ScanKeysAt(prefix, after, rev, pairs(&all)))
+			err := cmp.Or(v.ScanKeys(prefix, after, pairs(&all)), v.ScanKeysAt(keys, rev, pairs(&all)))
 			return all, err
 		},
 		"TreeSize" + named: func(v comparedView) (any, error) {

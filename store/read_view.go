@@ -467,21 +467,34 @@ type source struct {
 	tomb bool
 }
 
-func (s *source) seek(key string) (err error) {
-	if s.file == nil {
-		s.ok = s.tree.Seek(key)
-	} else {
-		err = s.file.Seek(schema.BytesOf(key))
+// seek moves to the first key of a scan. In ascending order, that may be keys.After itself.
+func (s *source) seek(keys command.Range) (err error) {
+	switch from := max(keys.Prefix, keys.After); {
+	case s.file == nil && !keys.Reverse:
+		s.ok = s.tree.Seek(from)
+	case !keys.Reverse:
+		err = s.file.Seek(schema.BytesOf(from))
+	case s.file != nil:
+		err = s.file.SeekBefore([]byte(keys.End()))
+	case s.tree.Seek(keys.End()):
+		s.ok = s.tree.Prev()
+	default:
+		s.ok = s.tree.Last()
 	}
 	s.readKey()
 	return err
 }
 
-func (s *source) next() (err error) {
-	if s.file == nil {
+func (s *source) next(reverse bool) (err error) {
+	switch {
+	case s.file == nil && !reverse:
 		s.ok = s.tree.Next()
-	} else {
+	case !reverse:
 		err = s.file.Next()
+	case s.file == nil:
+		s.ok = s.tree.Prev()
+	default:
+		err = s.file.Prev()
 	}
 	s.readKey()
 	return err
@@ -513,6 +526,11 @@ func (s *source) located() (located, error) {
 // the keys up to and including the one passed as after. The key is valid only during the call.
 // Deleted keys are included if withDeleted is set.
 func (o *overlay) scan(prefix, after string, withDeleted bool, fn func(key string, l located) (bool, error)) error {
+	return o.scanRange(command.Range{Prefix: prefix, After: after}, withDeleted, fn)
+}
+
+// scanRange is like scan, for the keys in a range.
+func (o *overlay) scanRange(r command.Range, withDeleted bool, fn func(key string, l located) (bool, error)) error {
 	t, err := o.tx()
 	if err != nil {
 		return err
@@ -546,9 +564,8 @@ func (o *overlay) scan(prefix, after string, withDeleted bool, fn func(key strin
 		sources = append(sources, source{file: tombs, tomb: true})
 	}
 
-	from := max(prefix, after)
 	for i := range sources {
-		if err := sources[i].seek(from); err != nil {
+		if err := sources[i].seek(r); err != nil {
 			return o.report(statefile.CorruptFile(err))
 		}
 	}
@@ -556,20 +573,23 @@ func (o *overlay) scan(prefix, after string, withDeleted bool, fn func(key strin
 	for {
 		first := -1
 		for i := range sources {
-			if s := &sources[i]; s.ok && (first < 0 || s.key < sources[first].key) {
+			if s := &sources[i]; s.ok && (first < 0 || precedes(s.key, sources[first].key, r.Reverse)) {
 				first = i
 			}
 		}
-		if first < 0 || !strings.HasPrefix(sources[first].key, prefix) {
+		if first < 0 {
+			return nil
+		}
+		key := sources[first].key
+		ok := r.Contains(key)
+		if !ok && (r.Reverse || key != r.After) {
 			return nil
 		}
 
-		key := sources[first].key
 		l, err := sources[first].located()
 		if err != nil {
 			return o.report(err)
 		}
-		ok := key > after || after == ""
 		if ok && o.limit > 0 {
 			if l, ok, err = o.asOf(key, l, o.limit); err != nil {
 				return err
@@ -585,12 +605,20 @@ func (o *overlay) scan(prefix, after string, withDeleted bool, fn func(key strin
 		// variable points into its memory and is still needed to compare the other sources.
 		for i := len(sources) - 1; i >= first; i-- {
 			if s := &sources[i]; s.ok && s.key == key {
-				if err := s.next(); err != nil {
+				if err := s.next(r.Reverse); err != nil {
 					return o.report(statefile.CorruptFile(err))
 				}
 			}
 		}
 	}
+}
+
+// precedes reports whether a scan reaches the key a before b.
+func precedes(a, b string, reverse bool) bool {
+	if reverse {
+		return a > b
+	}
+	return a < b
 }
 
 // cache returns the cache of the view's transaction, or nil if the view must not use one.

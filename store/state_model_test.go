@@ -31,8 +31,10 @@ type scriptCommand struct {
 	back uint64 // for compact: number of revisions to keep before the newest
 }
 
+const highestCharacter = "\U0010ffff"
+
 func randomKey(r *rand.Rand) string {
-	return []string{"", "a/", "a/b/", "b/", "\xff"}[r.IntN(5)] + fmt.Sprintf("%c%d", 'k'+rune(r.IntN(2)), r.IntN(8))
+	return []string{"", "a/", "a/b/", "b/", highestCharacter}[r.IntN(5)] + fmt.Sprintf("%c%d", 'k'+rune(r.IntN(2)), r.IntN(8))
 }
 
 func randomEntry(r *rand.Rand, index uint64) scriptEntry {
@@ -50,7 +52,7 @@ func randomEntry(r *rand.Rand, index uint64) scriptEntry {
 		case n < 16:
 			c.op, c.keys = "delete", []string{randomKey(r)}
 		case n < 17:
-			c.op, c.keys = "tree", []string{[]string{"a/b/", "b/", "\xff"}[r.IntN(3)]}
+			c.op, c.keys = "tree", []string{[]string{"a/b/", "b/", highestCharacter}[r.IntN(3)]}
 		case n < 18:
 			c.op, c.keys = "member", []string{fmt.Sprint("m", r.IntN(3))}
 		case n < 19:
@@ -279,7 +281,7 @@ func (m *model) check(t *testing.T, s *State, r *rand.Rand) {
 			wantValue(t, rec, err, want)
 		}
 	}
-	for _, prefix := range []string{"", "a", "a/", "a/b/", "b/k", "\xff", "zz"} {
+	for _, prefix := range []string{"", "a", "a/", "a/b/", "b/k", highestCharacter, "zz"} {
 		after := ""
 		if r.IntN(2) == 0 {
 			after = randomKey(r)
@@ -304,10 +306,14 @@ func (m *model) check(t *testing.T, s *State, r *rand.Rand) {
 		if err != nil || !slices.EqualFunc(keys, want, func(a, b command.Record) bool { return a.Key == b.Key && a.ModifyRevision == b.ModifyRevision }) {
 			t.Fatalf("keys %q after %q: %v\n got %v\nwant %v", prefix, after, err, keys, want)
 		}
-		want = m.under(rev, prefix, after)
+		span := command.Range{Prefix: prefix, After: after, Before: []string{"", randomKey(r)}[r.IntN(2)], Reverse: r.IntN(2) == 0}
+		want = slices.DeleteFunc(m.under(rev, prefix, after), func(rec command.Record) bool { return span.Before != "" && rec.Key >= span.Before })
+		if span.Reverse {
+			slices.Reverse(want)
+		}
 		want = want[:min(limit, len(want))]
-		if err := v.ScanAt(prefix, after, rev, gather(&past)); err != nil || !sameRecords(past, want) {
-			t.Fatalf("scan %q after %q at %d of %d: %v\n got %v\nwant %v", prefix, after, rev, now, err, past, want)
+		if err := v.ScanAt(span, rev, gather(&past)); err != nil || !sameRecords(past, want) {
+			t.Fatalf("scan %+v at %d of %d: %v\n got %v\nwant %v", span, rev, now, err, past, want)
 		}
 		if last, err := v.PrefixRevision(prefix); err != nil || last != m.prefixRevision(prefix, now) {
 			t.Fatalf("last change under %q is %d, %v; want %d", prefix, last, err, m.prefixRevision(prefix, now))

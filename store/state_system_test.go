@@ -35,7 +35,7 @@ func TestSystemRecords_AreHiddenFromUsers(t *testing.T) {
 		key := func(k string, _ uint64) bool { seen = append(seen, k); return true }
 		change := func(c command.Change) bool { seen = append(seen, c.Record.Key); return true }
 		for _, err := range []error{
-			v.Scan("", "", record), v.ScanKeys("", "", key), v.ScanAt("", "", v.Revision(), record), v.ChangesAfter("", command.Position{}, v.Revision(), change),
+			v.Scan("", "", record), v.ScanKeys("", "", key), v.ScanAt(command.Range{}, v.Revision(), record), v.ChangesAfter("", command.Position{}, v.Revision(), change),
 		} {
 			if err != nil {
 				t.Fatal(err)

@@ -223,8 +223,8 @@ func TestView_ReturnsHistoryAwayBeforeBackfill(t *testing.T) {
 		_, lineage := s.LineageAt(rev)
 		return map[string]error{
 			"GetAt": get, "KVRevisionAt": kv, "PrefixRevisionAt": prefix, "LineageAt": lineage,
-			"ScanAt":       v.ScanAt("", "", rev, func(command.Record) bool { return true }),
-			"ScanKeysAt":   v.ScanKeysAt("", "", rev, func(string, uint64) bool { return true }),
+			"ScanAt":       v.ScanAt(command.Range{}, rev, func(command.Record) bool { return true }),
+			"ScanKeysAt":   v.ScanKeysAt(command.Range{}, rev, func(string, uint64) bool { return true }),
 			"ChangesAfter": v.ChangesAfter("", command.EndOf(rev), v.Revision(), func(command.Change) bool { return true }),
 			"Export":       s.Export(t.Context(), "", rev, func(command.Record) error { return nil }),
 		}

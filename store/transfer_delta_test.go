@@ -76,7 +76,7 @@ func everythingAt(t testing.TB, s *State, rev uint64) string {
 	v := mustView(t, s)
 	defer v.Close()
 	var all strings.Builder
-	if err := v.ScanAt("", "", rev, func(r command.Record) bool {
+	if err := v.ScanAt(command.Range{}, rev, func(r command.Record) bool {
 		if len(r.Value) > 64 { // printing large values would take most of a test's time
 			r.Value = binary.BigEndian.AppendUint64(nil, maphash.Bytes(valueSeed, r.Value))
 		}

@@ -277,6 +277,22 @@ func (a *Authorizer) Skip(r Resource, name string) (after string, more bool) {
 	return after, more
 }
 
+// SkipBack is like Skip, for a listing in descending order. Every name from the result up to the given one gets the
+// same access decision.
+func (a *Authorizer) SkipBack(r Resource, name string) (from string, more bool) {
+	t := &a.trees[r]
+	i := t.search(name, false)
+	if i == 0 || t.rules[i-1].Name == "" {
+		return "", false
+	}
+	// No rule begins or ends among the names that differ from the previous rule's in the same byte as this one.
+	previous, same := t.rules[i-1].Name, 0
+	for same < min(len(previous), len(name)-1) && previous[same] == name[same] {
+		same++
+	}
+	return name[:same+1], true
+}
+
 // before returns a string that sorts before name, with no valid name in between.
 func before(name string) string {
 	last := len(name) - 1

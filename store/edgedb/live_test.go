@@ -64,23 +64,27 @@ func TestView_AgreesWithAModelOfAnAgedReplica(t *testing.T) {
 		for _, at := range []uint64{rev, max(rev-1, 1), 1 + random.Uint64N(rev)} {
 			key := randomKey()
 			prefix, after := key[:random.IntN(len(key))], []string{"", randomKey()}[random.IntN(2)]
+			keys := command.Range{Prefix: prefix, After: after, Before: []string{"", randomKey()}[random.IntN(2)], Reverse: random.IntN(2) == 0}
 			want, got := map[string]uint64{}, map[string]uint64{}
 			var last uint64
 			for key, changed := range states[at].changed {
 				if strings.HasPrefix(key, prefix) {
 					last = max(last, changed)
 				}
-				if strings.HasPrefix(key, prefix) && key > after && states[at].live[key] > 0 {
+				if keys.Contains(key) && states[at].live[key] > 0 {
 					want[key] = changed
 				}
 			}
 			var order []string
-			must(t, v.ScanKeysAt(prefix, after, at, func(key string, modified uint64) bool {
+			must(t, v.ScanKeysAt(keys, at, func(key string, modified uint64) bool {
 				got[key], order = modified, append(order, key)
 				return true
 			}))
+			if keys.Reverse {
+				slices.Reverse(order)
+			}
 			if !maps.Equal(got, want) || len(order) != len(want) || !slices.IsSorted(order) {
-				t.Fatalf("%q after %q at revision %d of %d: got %q, want %v", prefix, after, at, rev, order, want)
+				t.Fatalf("%+v at revision %d of %d: got %q, want %v", keys, at, rev, order, want)
 			}
 			if got, err := v.PrefixRevisionAt(prefix, at); err != nil || (last > 0 && got != last) {
 				t.Fatalf("%q at revision %d of %d has the revision %d, %v, want %d", prefix, at, rev, got, err, last)

@@ -61,31 +61,22 @@ func (c *versionCursor) seekIndexed(key string, at command.Position) bool {
 	return c.ok
 }
 
-// change returns the change as a member with the compaction point oldest would. The result does not
-// refer to the file.
-func (c *versionCursor) change(oldest uint64) (change command.Change, ok bool) {
+// change returns the change as a member with the compaction point oldest would. It copies the value into
+// the buffer, or into new memory if that is nil.
+func (c *versionCursor) change(oldest uint64, buffer *[]byte) (change command.Change, ok bool) {
 	c.ok = c.records.decode(func(f *bytesutil.Fields) {
-		f.Left = bytesutil.AppendLarge(make([]byte, 0, len(f.Left)), f.Left)
+		if buffer == nil {
+			f.Left = bytesutil.AppendLarge(make([]byte, 0, len(f.Left)), f.Left)
+		} else {
+			*buffer = bytesutil.AppendLarge((*buffer)[:0], f.Left)
+			f.Left = *buffer
+		}
 		change = DecodeChange(f)
 	})
 	if change.At.K > 0 && change.At.Revision < oldest {
 		change.Wall = time.Time{} // a member stores the time only with a revision's first change
 	}
 	return change, c.ok
-}
-
-// record returns the record of a put. It copies the value into the buffer, or into new memory if that is nil.
-func (c *versionCursor) record(buffer *[]byte) (rec command.Record, ok bool) {
-	if buffer == nil {
-		change, ok := c.change(0)
-		return change.Record, ok
-	}
-	c.ok = c.records.decode(func(f *bytesutil.Fields) {
-		*buffer = bytesutil.AppendLarge((*buffer)[:0], f.Left)
-		f.Left = *buffer
-		rec = DecodeChange(f).Record
-	})
-	return rec, c.ok
 }
 
 // eachKey calls fn for each key in the range of sel that has a version at or before sel.Revision,
@@ -126,7 +117,7 @@ func (c *versionCursor) eachVersion(sel command.Versions, fn func(command.Change
 		}
 		for ; c.isAt(key) && (c.at.Revision >= sel.Oldest || (last.Revision > sel.Oldest && !c.deleted)); c.next() {
 			last = c.at
-			if change, ok := c.change(sel.Oldest); !ok || !fn(change) {
+			if change, ok := c.change(sel.Oldest, nil); !ok || !fn(change) {
 				return false
 			}
 			if sel.Newest {

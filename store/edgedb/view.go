@@ -23,7 +23,8 @@ type View struct {
 	partial  bool
 	unfilled bool // see AllowUnfilled
 	closed   bool
-	lent     *[]byte // holds the last value if values are borrowed, and is nil otherwise
+	// If values are borrowed, lent holds the last one. ChangeAt uses lentAt instead, because it is called during a scan.
+	lent, lentAt *[]byte
 }
 
 // lentBuffers holds the buffers for borrowed values. Values are still copied, because only a cursor
@@ -50,16 +51,18 @@ func (v *View) Close() {
 	if !v.closed {
 		v.closed = true
 		v.s.reader.release()
-		if v.lent != nil && cap(*v.lent) <= maxLentBuffer {
-			lentBuffers.Put(v.lent)
+		for _, b := range [...]*[]byte{v.lent, v.lentAt} {
+			if b != nil && cap(*b) <= maxLentBuffer {
+				lentBuffers.Put(b)
+			}
 		}
 	}
 }
 
-// BorrowValues makes the value of a record valid only until the view reads another record or is closed.
+// BorrowValues makes the value of a record or a change valid only until the view reads another or is closed.
 func (v *View) BorrowValues() {
 	if v.lent == nil {
-		v.lent = lentBuffers.Get().(*[]byte)
+		v.lent, v.lentAt = lentBuffers.Get().(*[]byte), lentBuffers.Get().(*[]byte)
 	}
 }
 
@@ -138,8 +141,8 @@ func (v *View) get(key string, rev uint64) (command.Record, error) {
 	}
 	c := v.s.reader.versions()
 	if c.seek(key, command.EndOf(rev)) && !c.deleted {
-		if rec, ok := c.record(v.lent); ok {
-			return rec, nil
+		if change, ok := c.change(0, v.lent); ok {
+			return change.Record, nil
 		}
 	}
 	if err := c.err(); err != nil {
@@ -148,55 +151,38 @@ func (v *View) get(key string, rev uint64) (command.Record, error) {
 	return command.Record{}, command.ErrKeyNotFound
 }
 
-// eachLive calls fn for each served key that is under prefix, is greater than after and exists at rev, until fn
-// returns false. The cursor is at the version that was current at rev.
-func (v *View) eachLive(prefix, after string, rev uint64, fn func(*versionCursor) bool) error {
-	return v.eachLiveFor(false, prefix, after, rev, fn)
-}
-
-// eachLiveFor is like eachLive. forLocks is as in tree.eachLive.
-func (v *View) eachLiveFor(forLocks bool, prefix, after string, rev uint64, fn func(*versionCursor) bool) error {
-	parts, err := v.parts(prefix)
-	for _, part := range parts {
-		sel := command.Versions{Revision: rev, Prefix: part, From: after}
-		more, err := v.s.reader.eachLive(sel, forLocks, func(c *versionCursor) bool { return c.key == after || fn(c) })
-		if !more {
+// eachLive calls fn for each served key in a range that exists at rev, until fn returns false. The cursor is at the
+// version that was current at rev. forLocks is as in tree.eachLive.
+func (v *View) eachLive(keys command.Range, rev uint64, forLocks bool, fn func(*versionCursor) bool) error {
+	parts, err := v.parts(keys.Prefix)
+	each := slices.All(parts)
+	if keys.Reverse {
+		each = slices.Backward(parts)
+	}
+	for _, keys.Prefix = range each {
+		if more, err := v.s.reader.eachLive(keys, rev, forLocks, fn); !more {
 			return err
 		}
 	}
 	return err
 }
 
-func (v *View) scanChanges(prefix, after string, rev uint64, fn func(command.Change) bool) error {
-	if err := v.checkAhead(prefix, after, rev, true); err != nil {
+// scan is like eachLive, for a listing. values is set if fn reads them.
+func (v *View) scan(keys command.Range, rev uint64, values bool, fn func(*versionCursor) bool) error {
+	if rev != v.Revision() {
+		if err := v.checkReadableUnder(keys.Prefix, rev); err != nil {
+			return err
+		}
+	}
+	if err := v.checkAhead(keys.Prefix, keys.After, rev, values); err != nil {
 		return err
 	}
-	return v.eachLive(prefix, after, rev, func(c *versionCursor) bool {
-		change, ok := c.change(v.s.Head.Oldest)
-		return ok && fn(change)
-	})
-}
-
-func (v *View) scanRecords(prefix, after string, rev uint64, fn func(command.Record) bool) error {
-	if err := v.checkAhead(prefix, after, rev, true); err != nil {
-		return err
-	}
-	return v.eachLive(prefix, after, rev, func(c *versionCursor) bool {
-		rec, ok := c.record(v.lent)
-		return ok && fn(rec)
-	})
-}
-
-func (v *View) scanKeys(prefix, after string, rev uint64, fn func(key string, modifyRevision uint64) bool) error {
-	if err := v.checkAhead(prefix, after, rev, false); err != nil {
-		return err
-	}
-	return v.eachLive(prefix, after, rev, func(c *versionCursor) bool { return fn(c.key, c.at.Revision) })
+	return v.eachLive(keys, rev, false, fn)
 }
 
 // peekRecords passes each record under prefix to fn, which must not keep its value.
 func (v *View) peekRecords(prefix string, forLocks bool, fn func(command.Record)) error {
-	return v.eachLiveFor(forLocks, prefix, "", v.Revision(), func(c *versionCursor) bool {
+	return v.eachLive(command.Range{Prefix: prefix}, v.Revision(), forLocks, func(c *versionCursor) bool {
 		return c.records.decode(func(f *bytesutil.Fields) { fn(DecodeChange(f).Record) })
 	})
 }
@@ -204,12 +190,12 @@ func (v *View) peekRecords(prefix string, forLocks bool, fn func(command.Record)
 // Scan calls fn for each record whose key starts with prefix and is greater than after, in ascending
 // byte order, until fn returns false.
 func (v *View) Scan(prefix, after string, fn func(command.Record) bool) error {
-	return v.scanRecords(prefix, after, v.Revision(), fn)
+	return v.ScanAt(command.Range{Prefix: prefix, After: after}, v.Revision(), fn)
 }
 
 // ScanKeys is like Scan, but does not read values.
 func (v *View) ScanKeys(prefix, after string, fn func(key string, modifyRevision uint64) bool) error {
-	return v.scanKeys(prefix, after, v.Revision(), fn)
+	return v.ScanKeysAt(command.Range{Prefix: prefix, After: after}, v.Revision(), fn)
 }
 
 // TreeSize returns the number of keys under prefix, and the total size of these keys and their
@@ -257,7 +243,6 @@ func (v *View) prefixRevision(prefix string, rev uint64) (uint64, error) {
 // compacted deletes, and may stop at limit.
 func (v *View) lastChangeUnder(prefix string, rev, limit uint64) (last uint64, err error) {
 	t, h := v.s.reader.tree, &v.s.Head
-	sel := command.Versions{Revision: rev, Prefix: prefix}
 	if t.outline != nil {
 		switch newest, err := t.newestUnder(prefix); {
 		case err != nil, h.Oldest <= newest && newest <= rev:
@@ -265,7 +250,7 @@ func (v *View) lastChangeUnder(prefix string, rev, limit uint64) (last uint64, e
 		case newest < h.Oldest && newest > h.Buried: // It is not a delete.
 			return newest, nil
 		case newest < h.Oldest: // The caller raises any result but 0 to Buried, so any live key will do.
-			_, err = t.eachLive(sel, false, func(c *versionCursor) bool {
+			_, err = t.eachLive(command.Range{Prefix: prefix}, rev, false, func(c *versionCursor) bool {
 				last = c.at.Revision
 				return false
 			})
@@ -273,7 +258,7 @@ func (v *View) lastChangeUnder(prefix string, rev, limit uint64) (last uint64, e
 		}
 	}
 	c := t.versions()
-	c.eachKey(sel, func() bool {
+	c.eachKey(command.Versions{Revision: rev, Prefix: prefix}, func() bool {
 		if !c.deleted || c.at.Revision >= h.Oldest {
 			last = max(last, c.at.Revision)
 		}

@@ -45,28 +45,25 @@ func (v *View) GetAt(key string, rev uint64) (command.Record, error) {
 	return v.get(key, rev)
 }
 
-// ScanAt is like Scan, but reads the state at revision rev. Its errors are those of GetAt.
-func (v *View) ScanAt(prefix, after string, rev uint64, fn func(command.Record) bool) error {
-	if err := v.checkReadableUnder(prefix, rev); err != nil {
-		return err
-	}
-	return v.scanRecords(prefix, after, rev, fn)
+// ScanAt calls fn for each record in a range as it was at revision rev. Its errors are those of GetAt.
+func (v *View) ScanAt(keys command.Range, rev uint64, fn func(command.Record) bool) error {
+	return v.scan(keys, rev, true, func(c *versionCursor) bool {
+		change, ok := c.change(0, v.lent)
+		return ok && fn(change.Record)
+	})
 }
 
 // ScanKeysAt is like ScanAt, but does not read values.
-func (v *View) ScanKeysAt(prefix, after string, rev uint64, fn func(key string, modifyRevision uint64) bool) error {
-	if err := v.checkReadableUnder(prefix, rev); err != nil {
-		return err
-	}
-	return v.scanKeys(prefix, after, rev, fn)
+func (v *View) ScanKeysAt(keys command.Range, rev uint64, fn func(key string, modifyRevision uint64) bool) error {
+	return v.scan(keys, rev, false, func(c *versionCursor) bool { return fn(c.key, c.at.Revision) })
 }
 
-// ScanChangesAt is like ScanAt, but passes the change that wrote each record.
+// ScanChangesAt is like Scan, but passes the change that wrote each record at rev.
 func (v *View) ScanChangesAt(prefix, after string, rev uint64, fn func(command.Change) bool) error {
-	if err := v.checkReadableUnder(prefix, rev); err != nil {
-		return err
-	}
-	return v.scanChanges(prefix, after, rev, fn)
+	return v.scan(command.Range{Prefix: prefix, After: after}, rev, true, func(c *versionCursor) bool {
+		change, ok := c.change(v.s.Head.Oldest, nil)
+		return ok && fn(change)
+	})
 }
 
 // ScanVersions calls fn for each selected version, until fn returns false. If sel.Oldest is below
@@ -153,7 +150,7 @@ func (v *View) ChangesAfter(prefix string, after command.Position, to uint64, fn
 		if end.Before(at) || !parts.Covers(key) {
 			return !end.Before(at)
 		}
-		change, ok := v.indexed(c, key, at)
+		change, ok := v.indexed(c, key, at, v.lent)
 		more = ok && fn(change)
 		return more
 	})
@@ -180,11 +177,11 @@ func (v *View) checkChanges(after, from uint64) error {
 }
 
 // indexed returns the change that an entry of the index refers to.
-func (v *View) indexed(c *versionCursor, key string, at command.Position) (change command.Change, ok bool) {
+func (v *View) indexed(c *versionCursor, key string, at command.Position, buffer *[]byte) (change command.Change, ok bool) {
 	if !c.seekIndexed(key, at) {
 		return change, false
 	}
-	return c.change(v.s.Head.Oldest)
+	return c.change(v.s.Head.Oldest, buffer)
 }
 
 // Reach returns the last revision of a scan that starts after the given revision. The scan skips the
@@ -247,7 +244,7 @@ func (v *View) ChangeAt(at command.Position) (change command.Change, err error) 
 	c, found := v.s.reader.versions(), false
 	err = v.s.reader.eachIndexed(at, func(next command.Position, key string) bool {
 		if next == at && v.s.served.Covers(key) {
-			change, found = v.indexed(c, key, at)
+			change, found = v.indexed(c, key, at, v.lentAt)
 		}
 		return false
 	})

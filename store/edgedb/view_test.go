@@ -1,7 +1,6 @@
 package edgedb
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -9,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/command/keyrecord"
 	"github.com/holdfast-db/holdfast/internal/recovery/epochs"
 )
 
@@ -26,7 +24,7 @@ func prefixReads(v *View, prefix string) (errs []error, keys []string) {
 	name := func(k string, _ uint64) bool { return key(k) }
 	_, _, sizeErr := v.TreeSize(prefix)
 	errs = []error{
-		v.Scan(prefix, "", record), v.ScanKeys(prefix, "", name), v.ScanAt(prefix, "", 1, record), v.ScanKeysAt(prefix, "", 1, name),
+		v.Scan(prefix, "", record), v.ScanKeys(prefix, "", name), v.ScanAt(command.Range{Prefix: prefix}, 1, record), v.ScanKeysAt(command.Range{Prefix: prefix}, 1, name),
 		v.ScanChangesAt(prefix, "", 1, change), v.ChangesAfter(prefix, command.EndOf(0), 1, change),
 		v.ScanVersions(command.Versions{Revision: 1, Prefix: prefix}, change), v.Locks(prefix, func(k, _ string) bool { return key(k) }),
 		sizeErr, errorOf(v.PrefixRevision(prefix)), errorOf(v.PrefixRevisionAt(prefix, 1)),
@@ -82,7 +80,6 @@ func TestView_RejectsReadsOutsideTheServedKeys(t *testing.T) {
 		wantError(t, errorOf(v.Get("a/x/2")), command.ErrKeyNotFound)
 		wantOutside(t, errorOf(v.ChangeAt(command.Position{Revision: 1})), "revision 1.0 is outside the site's subset")
 	}
-	wantError(t, r.Export(t.Context(), "a/", 0, nil), command.ErrOutsideSubset)
 }
 
 func TestView_AllowPartialYieldsOnlyServedKeys(t *testing.T) {
@@ -160,33 +157,6 @@ func TestView_PassesOnAPanicOfTheCaller(t *testing.T) {
 		}
 	}()
 	t.Error(view(t, r).Scan("a/x/", "", func(command.Record) bool { panic("abort") }))
-}
-
-func TestExport_StaysAtItsRevision(t *testing.T) {
-	const keys = 3000 // several pages
-	r := openHolding(t, t.TempDir(), "")
-	must(t, r.Apply(next(r, numbered("k", keys, "old")...)))
-	var got []string
-	must(t, r.Export(t.Context(), "k", 0, func(rec command.Record) error {
-		got = append(got, rec.Key, string(rec.Value))
-		if rec.Key == "k00000" {
-			return r.Apply(next(r, "k02999", "new", "k5", "new"))
-		}
-		return nil
-	}))
-	if !slices.Equal(got, numbered("k", keys, "old")) {
-		t.Errorf("exported %d keys, ending with %q", len(got)/2, got[len(got)-2:])
-	}
-
-	ctx, cancel := context.WithCancel(t.Context())
-	wantError(t, r.Export(ctx, "", 0, func(command.Record) error { cancel(); return nil }), context.Canceled)
-	wantError(t, r.Export(t.Context(), "", 3, nil), command.ErrRevisionNotReached)
-	wantError(t, r.Export(t.Context(), "", 0, func(rec command.Record) error {
-		if rec.Key != "k00000" {
-			return nil
-		}
-		return r.Adopt(headAt(2), keyrecord.AllKeys())
-	}), command.ErrCompacted)
 }
 
 func TestView_BorrowsOnlyTheValuesOfRecords(t *testing.T) {

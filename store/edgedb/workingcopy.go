@@ -184,7 +184,7 @@ func salvage(t *tree, want totals, fn func(command.Change) bool) {
 	for range want.records + 2 { // the format and the meta are not counted
 		c.moved()
 		if c.ok {
-			if change, ok := c.change(0); ok && !fn(change) {
+			if change, ok := c.change(0, nil); ok && !fn(change) {
 				return
 			}
 		}

@@ -88,7 +88,7 @@ export default async function showChanges({ root, key: prefix, query, signal }) 
         continue;
       }
       if (event === "compacted") return beginAt(data.Oldest);
-      place = id;
+      place = id ?? place;
       if (!data.KV || !matches(data)) continue;
       if (rows[0]?.crowded && rows[0].Index === data.Index) {
         if (++dropped < maxDropped) continue;

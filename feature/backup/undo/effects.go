@@ -92,7 +92,7 @@ func noteEmptied(v command.View, r Request, oldest uint64, p *command.Plan) erro
 		return kept == 0 || r.Author != ""
 	})
 	if err == nil && deleted > 0 && r.To >= max(oldest, 1) {
-		err = v.ScanKeysAt(r.Prefix, "", r.To, func(string, uint64) bool { earlier++; return earlier < deleted })
+		err = v.ScanKeysAt(command.Range{Prefix: r.Prefix}, r.To, func(string, uint64) bool { earlier++; return earlier < deleted })
 	}
 	left, severalByAuthor := max(kept, earlier), r.Author != "" && len(written) > 1
 	if err == nil && deleted > max(left, 1) && (left == 0 || severalByAuthor) {

@@ -129,17 +129,18 @@ func (p *logPage) add(ch command.Change) {
 // History returns all records under prefix as of the given revision, read from the cluster's
 // history. If change is true, it also includes the changes that the next revision made to the
 // prefix.
-func History(ctx context.Context, c Cluster, prefix string, revision uint64, change bool) Past {
+func History(ctx context.Context, c Reader, prefix string, revision uint64, change bool) Past {
 	return func(fn func(command.Change) error) error {
 		put := func(rec command.Record) error {
 			return fn(command.Change{At: command.Position{Revision: rec.ModifyRevision}, Record: rec})
 		}
+		keys := command.Range{Prefix: prefix}
 		if !change {
-			return c.Export(ctx, prefix, revision, put)
+			return export(ctx, c, keys, revision, put)
 		}
-		after := newCursor(func(fn func(command.Record) error) error { return c.Export(ctx, prefix, revision+1, fn) })
+		after := newCursor(func(fn func(command.Record) error) error { return export(ctx, c, keys, revision+1, fn) })
 		defer after.stop()
-		if err := c.Export(ctx, prefix, revision, func(was command.Record) error {
+		if err := export(ctx, c, keys, revision, func(was command.Record) error {
 			switch is, err := after.seek(was.Key, put); {
 			case err != nil:
 				return err
@@ -183,40 +184,40 @@ type currentCursor struct {
 func readCurrent(ctx context.Context, c Cluster, prefix string, revision uint64) *currentCursor {
 	p := &currentCursor{}
 	p.cursor = newCursor(func(fn func(command.Record) error) error {
-		after := ""
-		next := func(rec command.Record) error { after = rec.Key; return fn(rec) }
-		if err := c.Export(ctx, prefix, revision, next); !errors.Is(err, command.ErrCompacted) {
+		rest := command.Range{Prefix: prefix}
+		next := func(rec command.Record) error { rest.After = rec.Key; return fn(rec) }
+		if err := export(ctx, c, rest, revision, next); !errors.Is(err, command.ErrCompacted) {
 			return err
 		}
 		p.compacted = true
-		for {
-			page, err := scanPage(ctx, c, prefix, after)
-			if err != nil || len(page) == 0 {
-				return err
-			}
-			for _, rec := range page {
-				if err := next(rec); err != nil {
-					return err
-				}
-			}
-		}
+		return export(ctx, c, rest, 0, fn)
 	})
 	return p
 }
 
-// scanPage returns the next page of records under prefix in the latest state. The page starts with
-// the first key that is greater than the argument after. It is empty at the end of the prefix.
-func scanPage(ctx context.Context, c Reader, prefix, after string) (page []command.Record, err error) {
-	_, err = c.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
-		var size int64
-		page = nil
-		return v.Scan(prefix, after, func(rec command.Record) bool {
-			rec.Key, rec.Session, rec.Value = strings.Clone(rec.Key), strings.Clone(rec.Session), bytes.Clone(rec.Value)
-			page, size = append(page, rec), size+rec.Cost()
-			return size < pageBytes
+// export calls fn for each record in a range at a revision, and holds no view meanwhile. With revision 0, it reads each
+// page from the latest state.
+func export(ctx context.Context, c Reader, keys command.Range, revision uint64, fn func(command.Record) error) error {
+	var page []command.Record
+	for size := int64(pageBytes); size >= pageBytes; {
+		_, err := c.Read(ctx, command.ReadOptions{Mode: command.ReadStale, MinRevision: revision}, func(v command.View) error {
+			page, size = page[:0], 0
+			return v.ScanAt(keys, cmp.Or(revision, v.Revision()), func(rec command.Record) bool {
+				page, size = append(page, rec), size+rec.Cost()
+				return size < pageBytes
+			})
 		})
-	})
-	return page, err
+		if err = cmp.Or(err, ctx.Err()); err != nil {
+			return err
+		}
+		for _, rec := range page {
+			if err := fn(rec); err != nil {
+				return err
+			}
+			keys.After = rec.Key
+		}
+	}
+	return nil
 }
 
 func newCursor(records func(fn func(command.Record) error) error) *cursor {

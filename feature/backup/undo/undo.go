@@ -24,7 +24,6 @@ type Reader = command.ViewReader
 // Cluster gives access to a node with the permissions of the client that requested the undo.
 type Cluster interface {
 	Reader
-	Export(ctx context.Context, prefix string, revision uint64, fn func(command.Record) error) error
 	Propose(ctx context.Context, c command.Command) (command.Result, error)
 }
 

@@ -16,7 +16,7 @@ import (
 
 func contents(t *testing.T, c Cluster, revision uint64) string {
 	var all []string
-	if err := c.Export(t.Context(), "", revision, func(rec command.Record) error { all = append(all, rec.Key+"="+string(rec.Value)); return nil }); err != nil {
+	if err := export(t.Context(), c, command.Range{}, revision, func(rec command.Record) error { all = append(all, rec.Key+"="+string(rec.Value)); return nil }); err != nil {
 		t.Fatal(err)
 	}
 	return strings.Join(all, " ")

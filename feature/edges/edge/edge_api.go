@@ -228,11 +228,6 @@ func (e *Edge) Watch(t command.Target) (changed <-chan struct{}, stop func()) {
 // SettingsChanged returns a counter that increases whenever a setting may have changed.
 func (e *Edge) SettingsChanged() uint64 { return e.cfg.Replica.SettingsChanged() }
 
-// Export calls fn for each record under prefix as it was at revision, in ascending order.
-func (e *Edge) Export(ctx context.Context, prefix string, revision uint64, fn func(command.Record) error) error {
-	return e.cfg.Replica.Export(ctx, prefix, revision, fn)
-}
-
 // NoteWaiter records that a client of this edge waits for the lock on key.
 func (e *Edge) NoteWaiter(key string, w nodestatus.Waiter) (done func(linger time.Duration)) {
 	w.Node = e.cfg.Self.Name

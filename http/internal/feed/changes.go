@@ -29,10 +29,11 @@ const (
 // position and ends with the given revision. It stops early if fn returns false, which means that
 // fn has not consumed that change. It also stops between two revisions once the read has run for
 // ScanTime, or where an edge is still replaying. It returns the position up to which
-// fn has consumed all changes.
+// fn has consumed all changes. A change is valid only until fn returns.
 func Scan(v command.View, prefix string, after command.Position, to uint64, began time.Time,
 	fn func(*command.Change) (bool, error),
 ) (reached command.Position, err error) {
+	v.BorrowValues()
 	for reached, to = after, min(to, v.Revision()); reached.Before(command.EndOf(to)); {
 		last, more := min(v.Reach(reached.Revision, scanStep), to), true
 		var failed error

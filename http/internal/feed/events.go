@@ -7,8 +7,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
 	"github.com/holdfast-db/holdfast/http/internal/kvjson"
-	"github.com/holdfast-db/holdfast/http/internal/largeitem"
 	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
+	"github.com/holdfast-db/holdfast/internal/httpwire/splice"
 )
 
 // AppendID appends the ID line of an event.
@@ -24,8 +24,8 @@ func AppendID(b []byte, at command.Position) []byte {
 
 // AppendChange appends the event of the change at the given position. It has a compact item in
 // place of JSON data if asItem is set.
-func AppendChange(b []byte, at command.Position, c *compact.Change, asItem bool) []byte {
-	return appendEventBody(AppendID(b, at), c, asItem)
+func AppendChange(b []byte, at command.Position, c *compact.Change, asItem bool, values *splice.List) []byte {
+	return appendEventBody(AppendID(b, at), c, asItem, values)
 }
 
 // AppendEntry appends an entry of the initial listing as a put event.
@@ -34,30 +34,38 @@ func (f *Cursor) AppendEntry(b []byte, revision uint64, r *command.Record) []byt
 	b = jsonenc.AppendUint(b, revision)
 	b = append(b, '@')
 	b = append(b, url.QueryEscape(r.Key)...)
-	return f.AppendBody(append(b, '\n'), &compact.Change{Op: opPut, Revision: r.ModifyRevision, Record: *r})
+	return appendEventBody(append(b, '\n'), &compact.Change{Op: opPut, Revision: r.ModifyRevision, Record: *r}, f.Compact, &f.Values)
 }
 
-// AppendBody appends all of a change's event except its ID, or sets f.Tail if that is large.
-func (f *Cursor) AppendBody(b []byte, c *compact.Change) []byte {
-	if !largeitem.Is(c) {
-		return appendEventBody(b, c, f.Compact)
-	}
-	f.Tail = largeitem.Of(*c, func(b []byte, c *compact.Change) []byte { return appendEventBody(b, c, f.Compact) })
-	return b
-}
+// IsFull reports whether the feed should send b before it appends another event.
+func (f *Cursor) IsFull(b []byte) bool { return len(b)+f.Values.Size() >= ChunkSize }
 
 // appendEventBody appends all of a change's event except its ID.
-func appendEventBody(b []byte, c *compact.Change, asItem bool) []byte {
+func appendEventBody(b []byte, c *compact.Change, asItem bool, values *splice.List) []byte {
 	if asItem {
-		return append(compact.AppendChange(append(b, compact.StreamField...), c), '\n')
+		return append(compact.AppendChange(append(b, compact.StreamField...), c, values), '\n')
 	}
 	b = append(b, "event: "...)
 	b = append(b, c.Op...)
 	b = append(b, "\ndata: "...)
-	return append(kvjson.AppendChange(b, c), "\n\n"...)
+	return append(kvjson.AppendChange(b, c, values), "\n\n"...)
 }
 
-// AppendSync appends the event that ends the initial listing at a revision.
+// AppendEnd tells the client that the revision of its last change is complete, if the feed has
+// reached or passed that revision's end. A feed with Progress gets a sync event, and any other the revision's ID.
+func (f *Cursor) AppendEnd(b []byte, reached command.Position) []byte {
+	revision := f.Unfinished
+	if revision == 0 || reached.Before(command.EndOf(revision)) {
+		return b
+	}
+	f.Unfinished = 0
+	if f.Progress {
+		return AppendSync(b, revision)
+	}
+	return append(AppendID(b, command.EndOf(revision)), '\n')
+}
+
+// AppendSync appends the event that ends the initial listing or the changes of a revision.
 func AppendSync(b []byte, revision uint64) []byte {
 	b = AppendID(b, command.EndOf(revision))
 	b = append(b, "event: sync\ndata: {\"Index\":"...)
@@ -121,7 +129,7 @@ func (e *event) appendFor(b []byte, root string, asItem bool) ([]byte, error) {
 		c.Prev.Key = c.Record.Key
 	}
 	start := len(b)
-	b = AppendChange(b, e.at, &c, asItem)
+	b = AppendChange(b, e.at, &c, asItem, nil)
 	if root == "" {
 		e.json = bytes.Clone(b[start:])
 	}

@@ -14,13 +14,13 @@ func TestEvent_FitsRootAndEncodingOfEachFeed(t *testing.T) {
 		r := command.Record{Key: key, Value: []byte("team/a")}
 		return &compact.Change{Op: opPut, Revision: 7, Record: r, Prev: &r, Author: (&command.Author{Reason: "team/a"}).Encode()}
 	}
-	wire := AppendChange(nil, at, change("team/a"), true)
+	wire := AppendChange(nil, at, change("team/a"), true, nil)
 	e := event{at: at, wire: wire}
 	for range 2 { // the second round uses what the first has cached
 		for root, key := range map[string]string{"": "team/a", "team/": "a"} {
 			for _, asItem := range []bool{false, true} {
 				got, err := e.appendFor([]byte("before"), root, asItem)
-				if want := AppendChange([]byte("before"), at, change(key), asItem); err != nil || string(got) != string(want) {
+				if want := AppendChange([]byte("before"), at, change(key), asItem, nil); err != nil || string(got) != string(want) {
 					t.Errorf("root %q:\ngot  %q, %v\nwant %q", root, got, err, want)
 				}
 			}

@@ -7,7 +7,7 @@
 // A client can resume at any node with the ID of its last event. The IDs have these forms:
 //
 //	N.k      change k of revision N
-//	N        all of revision N; sent with heartbeats and the sync event
+//	N        all of revision N; sent after its last change, with heartbeats and with the sync event
 //	N@KEY    the entry for KEY in the initial listing at revision N
 package feed
 
@@ -23,7 +23,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/http/internal/largeitem"
+	"github.com/holdfast-db/holdfast/internal/httpwire/splice"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
@@ -87,13 +87,17 @@ type Cursor struct {
 	FullPrefix string
 	// Compact is set if changes are sent as items of package compact instead of JSON.
 	Compact bool
+	// Progress is set if the client has asked for sync and heartbeat events.
+	Progress bool
 	// History is the command.ReadInfo.History to which Pos belongs.
 	History uint64
 	// Pos is the position up to which all changes have been sent. While the feed is waiting (see
 	// Hub.Collect), the hub advances Pos, and only Hub.Position may read it.
 	Pos command.Position
-	// Tail, if not nil, is the rest of the last event that was appended. The feed must send it next.
-	Tail *largeitem.Item
+	// Values holds the large values of the events that the feed is about to send.
+	Values splice.List
+	// Unfinished is the revision of which the client has changes but not the end, or 0. The hub reads it while the feed is waiting.
+	Unfinished uint64
 
 	// The remaining fields belong to the hub and are guarded by its lock.
 
@@ -101,8 +105,7 @@ type Cursor struct {
 	since   command.Position // the hub has this feed's events after this position
 	broken  error            // set when the hub has failed
 	waiting bool
-	waitsAt command.Position // the hub's end when the feed began to wait
-	wake    chan struct{}    // capacity 1; set once by Hub.Join
+	wake    chan struct{} // capacity 1; set once by Hub.Join
 }
 
 // Ready returns a channel that signals that the feed may have something to send. The feed must have joined.
@@ -201,7 +204,7 @@ func (h *Hub) Position(f *Cursor) command.Position {
 // advance moves a waiting feed past the changes that have not woken it. Doing that on demand keeps the
 // cost of a change independent of the number of feeds for other keys.
 func (h *Hub) advance(f *Cursor) {
-	if f.waiting && f.waitsAt != h.end && f.Pos.Before(h.end) {
+	if f.waiting && f.Pos.Before(h.end) {
 		f.Pos = h.end
 	}
 }
@@ -227,20 +230,25 @@ func (h *Hub) Collect(f *Cursor, b []byte, root string, mayRead func(key string)
 	events := h.after(f.Pos)
 	for i := range events {
 		e := &events[i]
-		if len(b) >= ChunkSize {
+		if b = f.AppendEnd(b, e.at); len(b) >= ChunkSize {
 			return b, true, nil
 		}
 		if strings.HasPrefix(e.key, f.FullPrefix) && e.key != root && mayRead(e.key) {
 			if e.wire == nil {
-				return b, len(b) > 0, nil // the feed reads it from the store, and shares its bytes
+				return b, len(b) > 0, nil // the feed reads it from the store, and shares its values
 			}
 			if b, err = e.appendFor(b, root, f.Compact); err != nil {
 				return b, true, err
 			}
+			f.Unfinished = e.at.Revision
 		}
 		f.Pos = e.at
 	}
-	f.waiting, f.waitsAt = len(b) == 0, h.end
+	if f.Pos.Before(h.end) {
+		f.Pos = h.end
+	}
+	b = f.AppendEnd(b, f.Pos)
+	f.waiting = len(b) == 0
 	return b, true, nil
 }
 
@@ -335,8 +343,8 @@ func (h *Hub) takeChanges(ctx context.Context) (woken int, err error) {
 			}
 			c, err := DescribeChange(v, ch)
 			e := event{at: ch.At, key: strings.Clone(ch.Record.Key)}
-			if !largeitem.Is(&c) {
-				wire = AppendChange(wire[:0], ch.At, &c, true)
+			if len(c.Record.Value) < splice.MinSize && (c.Prev == nil || len(c.Prev.Value) < splice.MinSize) {
+				wire = AppendChange(wire[:0], ch.At, &c, true, nil)
 				e.wire = bytes.Clone(wire)
 			}
 			events = append(events, e)
@@ -376,6 +384,14 @@ func (h *Hub) takeChanges(ctx context.Context) (woken int, err error) {
 		return woken, nil
 	}
 
+	if !end.IsEnd() { // The rest of a large revision may have no event for a feed that waits for its end.
+		for f := range h.feeds {
+			if f.waiting && f.Unfinished != 0 {
+				h.wakeUp(f)
+				woken++
+			}
+		}
+	}
 	told := map[string]bool{} // prefixes that have a new event
 	for _, e := range events {
 		for prefix := range wanted.of(e.key) {

@@ -70,17 +70,6 @@ func (n rooted) Watch(t command.Target) (changed <-chan struct{}, stop func()) {
 	return n.store.Watch(t)
 }
 
-// Export implements Store.
-func (n rooted) Export(ctx context.Context, prefix string, revision uint64, fn func(command.Record) error) error {
-	return n.store.Export(ctx, n.root+prefix, revision, func(rec command.Record) error {
-		if rec.Key == n.root {
-			return nil
-		}
-		n.strip(&rec)
-		return fn(rec)
-	})
-}
-
 // NoteWaiter implements Store.
 func (n rooted) NoteWaiter(key string, w nodestatus.Waiter) func(time.Duration) {
 	return n.store.NoteWaiter(n.root+key, w)
@@ -125,13 +114,16 @@ type rootedView struct {
 	n    rooted
 }
 
-// after adds the root to the key after which a scan resumes. The empty key, which starts the scan
-// at the beginning, is unchanged.
-func (v rootedView) after(key string) string {
+// bound adds the root to a key at which a scan starts or ends. The empty key is no limit, and is unchanged.
+func (v rootedView) bound(key string) string {
 	if key == "" {
 		return ""
 	}
 	return v.n.root + key
+}
+
+func (v rootedView) full(keys command.Range) command.Range {
+	return command.Range{Prefix: v.n.root + keys.Prefix, After: v.bound(keys.After), Before: v.bound(keys.Before), Reverse: keys.Reverse}
 }
 
 func (v rootedView) record(rec command.Record, err error) (command.Record, error) {
@@ -172,23 +164,23 @@ func (v rootedView) GetAt(key string, revision uint64) (command.Record, error) {
 }
 
 func (v rootedView) Scan(prefix, after string, fn func(command.Record) bool) error {
-	return v.view.Scan(v.n.root+prefix, v.after(after), v.each(fn))
+	return v.view.Scan(v.n.root+prefix, v.bound(after), v.each(fn))
 }
 
-func (v rootedView) ScanAt(prefix, after string, revision uint64, fn func(command.Record) bool) error {
-	return v.view.ScanAt(v.n.root+prefix, v.after(after), revision, v.each(fn))
+func (v rootedView) ScanAt(keys command.Range, revision uint64, fn func(command.Record) bool) error {
+	return v.view.ScanAt(v.full(keys), revision, v.each(fn))
 }
 
 func (v rootedView) ScanChangesAt(prefix, after string, revision uint64, fn func(command.Change) bool) error {
-	return v.view.ScanChangesAt(v.n.root+prefix, v.after(after), revision, v.eachChange(fn))
+	return v.view.ScanChangesAt(v.n.root+prefix, v.bound(after), revision, v.eachChange(fn))
 }
 
 func (v rootedView) ScanKeys(prefix, after string, fn func(string, uint64) bool) error {
-	return v.view.ScanKeys(v.n.root+prefix, v.after(after), v.eachKey(fn))
+	return v.view.ScanKeys(v.n.root+prefix, v.bound(after), v.eachKey(fn))
 }
 
-func (v rootedView) ScanKeysAt(prefix, after string, revision uint64, fn func(string, uint64) bool) error {
-	return v.view.ScanKeysAt(v.n.root+prefix, v.after(after), revision, v.eachKey(fn))
+func (v rootedView) ScanKeysAt(keys command.Range, revision uint64, fn func(string, uint64) bool) error {
+	return v.view.ScanKeysAt(v.full(keys), revision, v.eachKey(fn))
 }
 
 func (v rootedView) TreeSize(prefix string) (keys, bytes uint64, err error) {

@@ -26,8 +26,6 @@ type Store interface {
 	// whole state is replaced. A caller that reads after Watch and then waits misses no change. The
 	// caller must call stop once.
 	Watch(t command.Target) (changed <-chan struct{}, stop func())
-	// Export calls fn for each record under prefix as it was at revision, in ascending order.
-	Export(ctx context.Context, prefix string, revision uint64, fn func(command.Record) error) error
 	// WriteSnapshot calls begin with a revision, and writes a snapshot file of the state at that revision
 	// to the writer that begin returns.
 	WriteSnapshot(ctx context.Context, begin func(revision uint64) io.Writer) error
@@ -82,29 +80,6 @@ var guardedReads = sync.Pool{New: func() any {
 	}
 	return r
 }}
-
-// Export implements Store. It fails if the token expires or loses access to a key that it could
-// read at the start. Skipping such keys would make an incomplete export look complete.
-func (g *Guard) Export(ctx context.Context, prefix string, revision uint64, fn func(command.Record) error) error {
-	first := g.Identity()
-	allowed, uniform := first.Uniform(acl.Read, acl.Key, prefix)
-	if uniform && !allowed {
-		return nil
-	}
-	return g.Unguarded.Export(ctx, prefix, revision, func(rec command.Record) error {
-		if !uniform && !first.May(acl.Read, acl.Key, rec.Key) {
-			return nil
-		}
-		err := g.Client.Identify()
-		if err == nil && g.Identity() != first {
-			err = g.Need(acl.Read, acl.Key, rec.Key)
-		}
-		if err != nil {
-			return err
-		}
-		return fn(rec)
-	})
-}
 
 // WriteSnapshot implements Store. It requires acl:write, because a snapshot file contains all data,
 // including the tokens.

@@ -77,21 +77,25 @@ func (v guardedView) ChangeAt(at command.Position) (command.Change, error) {
 	return ch, nil
 }
 
-// scanReadable calls fn for each item under prefix that the token may read, starting after the key
-// passed as after. The function scan performs the unfiltered scan. At an unreadable key,
-// scanReadable skips all keys that the same ACL rule denies, and restarts the scan after them.
-func scanReadable[T any](g *Guard, prefix, after string, key func(T) string, scan func(after string, fn func(T) bool) error, fn func(T) bool) error {
-	allowed, uniform := g.Identity().Uniform(acl.Read, acl.Key, prefix)
+// scanReadable calls scan for a range, and lets it pass on only the keys that the token may read. At an unreadable key,
+// it skips the following keys that the same ACL rule denies, and restarts the scan.
+func (v guardedView) scanReadable(keys command.Range, scan func(keys command.Range, readable func(key string) bool) error) error {
+	allowed, uniform := v.g.Identity().Uniform(acl.Read, acl.Key, keys.Prefix)
 	if uniform && allowed {
-		return scan(after, fn)
+		return scan(keys, func(string) bool { return true })
+	}
+	skip := (*acl.Authorizer).Skip
+	if keys.Reverse {
+		skip = (*acl.Authorizer).SkipBack
 	}
 	for more := !uniform; more; {
 		more = false
-		err := scan(after, func(item T) bool {
-			if g.MayRead(key(item)) {
-				return fn(item)
+		err := scan(keys, func(key string) bool {
+			if v.g.MayRead(key) {
+				return true
 			}
-			after, more = g.Identity().Skip(acl.Key, key(item))
+			key, more = skip(v.g.Identity().Authorizer, acl.Key, key)
+			keys = keys.Past(key)
 			return false
 		})
 		if err != nil {
@@ -101,38 +105,28 @@ func scanReadable[T any](g *Guard, prefix, after string, key func(T) string, sca
 	return nil
 }
 
-func keyOfRecord(rec command.Record) string { return rec.Key }
-
 func (v guardedView) Scan(prefix, after string, fn func(command.Record) bool) error {
-	return scanReadable(v.g, prefix, after, keyOfRecord, func(after string, fn func(command.Record) bool) error { return v.view.Scan(prefix, after, fn) }, fn)
+	return v.ScanAt(command.Range{Prefix: prefix, After: after}, v.Revision(), fn)
 }
 
-func (v guardedView) ScanAt(prefix, after string, revision uint64, fn func(command.Record) bool) error {
-	return scanReadable(v.g, prefix, after, keyOfRecord, func(after string, fn func(command.Record) bool) error {
-		return v.view.ScanAt(prefix, after, revision, fn)
-	}, fn)
+func (v guardedView) ScanAt(keys command.Range, revision uint64, fn func(command.Record) bool) error {
+	return v.scanReadable(keys, func(keys command.Range, readable func(string) bool) error {
+		return v.view.ScanAt(keys, revision, func(rec command.Record) bool { return readable(rec.Key) && fn(rec) })
+	})
 }
 
 func (v guardedView) ScanChangesAt(prefix, after string, revision uint64, fn func(command.Change) bool) error {
 	return v.view.ScanChangesAt(prefix, after, revision, func(ch command.Change) bool { return !v.g.MayRead(ch.Record.Key) || fn(ch) })
 }
 
-// modifiedKey is one result of a key scan.
-type modifiedKey struct {
-	key      string
-	revision uint64
-}
-
 func (v guardedView) ScanKeys(prefix, after string, fn func(string, uint64) bool) error {
-	return scanReadable(v.g, prefix, after, func(k modifiedKey) string { return k.key }, func(after string, fn func(modifiedKey) bool) error {
-		return v.view.ScanKeys(prefix, after, func(key string, at uint64) bool { return fn(modifiedKey{key, at}) })
-	}, func(k modifiedKey) bool { return fn(k.key, k.revision) })
+	return v.ScanKeysAt(command.Range{Prefix: prefix, After: after}, v.Revision(), fn)
 }
 
-func (v guardedView) ScanKeysAt(prefix, after string, revision uint64, fn func(string, uint64) bool) error {
-	return scanReadable(v.g, prefix, after, func(k modifiedKey) string { return k.key }, func(after string, fn func(modifiedKey) bool) error {
-		return v.view.ScanKeysAt(prefix, after, revision, func(key string, at uint64) bool { return fn(modifiedKey{key, at}) })
-	}, func(k modifiedKey) bool { return fn(k.key, k.revision) })
+func (v guardedView) ScanKeysAt(keys command.Range, revision uint64, fn func(string, uint64) bool) error {
+	return v.scanReadable(keys, func(keys command.Range, readable func(string) bool) error {
+		return v.view.ScanKeysAt(keys, revision, func(key string, at uint64) bool { return readable(key) && fn(key, at) })
+	})
 }
 
 func (v guardedView) TreeSize(prefix string) (keys, bytes uint64, err error) {

@@ -3,19 +3,18 @@
 package jsonenc
 
 import (
-	"encoding/base64"
 	"strconv"
 	"unicode/utf8"
+
+	"github.com/holdfast-db/holdfast/internal/httpwire/splice"
 )
 
 // AppendUint appends n as a JSON number.
 func AppendUint(b []byte, n uint64) []byte { return strconv.AppendUint(b, n, 10) }
 
 // AppendBase64 appends value as a JSON string in standard base64.
-func AppendBase64(b, value []byte) []byte {
-	b = append(b, '"')
-	b = base64.StdEncoding.AppendEncode(b, value)
-	return append(b, '"')
+func AppendBase64(b, value []byte, values *splice.List) []byte {
+	return append(values.AppendBase64(append(b, '"'), value), '"')
 }
 
 const hex = "0123456789abcdef"

@@ -9,10 +9,11 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
 	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
+	"github.com/holdfast-db/holdfast/internal/httpwire/splice"
 )
 
 // AppendEntry appends a record as an entry of a KV response.
-func AppendEntry(b []byte, r *command.Record) []byte {
+func AppendEntry(b []byte, r *command.Record, values *splice.List) []byte {
 	b = append(b, `{"LockIndex":`...)
 	b = jsonenc.AppendUint(b, r.LockIndex)
 	b = append(b, `,"Key":`...)
@@ -23,7 +24,7 @@ func AppendEntry(b []byte, r *command.Record) []byte {
 	if len(r.Value) == 0 {
 		b = append(b, "null"...)
 	} else {
-		b = jsonenc.AppendBase64(b, r.Value)
+		b = jsonenc.AppendBase64(b, r.Value, values)
 	}
 	b = append(b, `,"CreateIndex":`...)
 	b = jsonenc.AppendUint(b, r.CreateRevision)
@@ -43,16 +44,16 @@ func AppendEntry(b []byte, r *command.Record) []byte {
 }
 
 // AppendChange appends one change of a key.
-func AppendChange(b []byte, c *compact.Change) []byte {
+func AppendChange(b []byte, c *compact.Change, values *splice.List) []byte {
 	b = append(b, `{"Index":`...)
 	b = jsonenc.AppendUint(b, c.Revision)
 	b = append(b, `,"Op":"`...)
 	b = append(b, c.Op...)
 	b = append(b, `","KV":`...)
-	b = AppendEntry(b, &c.Record)
+	b = AppendEntry(b, &c.Record, values)
 	if c.Prev != nil {
 		b = append(b, `,"Prev":`...)
-		b = AppendEntry(b, c.Prev)
+		b = AppendEntry(b, c.Prev, values)
 	}
 	if !c.Time.IsZero() {
 		b = append(b, `,"Time":"`...)

@@ -26,6 +26,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/httpwire/splice"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
@@ -65,9 +66,9 @@ type Change struct {
 // begin appends the head of an item, and returns the offset to pass to finish.
 func begin(b []byte, kind byte) ([]byte, int) { return append(b, 0, 0, 0, 0, kind), len(b) }
 
-// finish fills in the size of the item that reaches from start to the end of b.
-func finish(b []byte, start int) []byte {
-	binary.BigEndian.PutUint32(b[start:], uint32(len(b)-start-SizeLen))
+// finish fills in the size of the item that reaches from start to the end of b. spliced is the size of its shared values.
+func finish(b []byte, start, spliced int) []byte {
+	binary.BigEndian.PutUint32(b[start:], uint32(len(b)-start-SizeLen+spliced))
 	return b
 }
 
@@ -77,14 +78,15 @@ func AppendEnd(b []byte) []byte { return append(b, 0, 0, 0, 0) }
 // AppendName appends an item that holds the name of a key or a folder.
 func AppendName(b []byte, name string) []byte {
 	b, start := begin(b, kindName)
-	return finish(bytesutil.AppendText(b, name), start)
+	return finish(bytesutil.AppendText(b, name), start, 0)
 }
 
 // AppendRecord appends an item that holds a record.
-func AppendRecord(b []byte, r *command.Record) []byte {
+func AppendRecord(b []byte, r *command.Record, values *splice.List) []byte {
 	b, start := begin(b, kindRecord)
+	before := values.Size()
 	b = bytesutil.AppendText(b, r.Key)
-	b = bytesutil.AppendText(b, r.Value)
+	b = values.Append(binary.AppendUvarint(b, uint64(len(r.Value))), r.Value)
 	b = binary.AppendUvarint(b, r.Flags)
 	b = binary.AppendUvarint(b, r.LockIndex)
 	b = binary.AppendUvarint(b, r.CreateRevision)
@@ -93,12 +95,13 @@ func AppendRecord(b []byte, r *command.Record) []byte {
 	if r.TTL != 0 {
 		b = command.AppendExpiry(b, r)
 	}
-	return finish(b, start)
+	return finish(b, start, values.Size()-before)
 }
 
 // AppendChange appends an item that holds a change.
-func AppendChange(b []byte, c *Change) []byte {
+func AppendChange(b []byte, c *Change, values *splice.List) []byte {
 	b, start := begin(b, kindChange)
+	before := values.Size()
 	b = bytesutil.AppendText(b, c.Op)
 	b = binary.AppendUvarint(b, c.Revision)
 	var nanoseconds int64
@@ -107,9 +110,11 @@ func AppendChange(b []byte, c *Change) []byte {
 	}
 	b = binary.AppendUvarint(b, uint64(nanoseconds))
 	b = bytesutil.AppendText(b, c.Author)
-	b = AppendRecord(b, &c.Record)
+	b = AppendRecord(b, &c.Record, values)
 	if c.Prev == nil {
-		return finish(AppendEnd(b), start)
+		b = AppendEnd(b)
+	} else {
+		b = AppendRecord(b, c.Prev, values)
 	}
-	return finish(AppendRecord(b, c.Prev), start)
+	return finish(b, start, values.Size()-before)
 }

@@ -22,7 +22,7 @@ var (
 
 func changeList() (b []byte) {
 	for i := range someChanges {
-		b = AppendChange(b, &someChanges[i])
+		b = AppendChange(b, &someChanges[i], nil)
 	}
 	return AppendEnd(b)
 }
@@ -37,11 +37,11 @@ func TestChanges_RoundTrip(t *testing.T) {
 func TestAppendRecord_KeepsItsFormat(t *testing.T) {
 	r := command.Record{Key: "k", Value: []byte("v"), Flags: 1, LockIndex: 2, CreateRevision: 3, ModifyRevision: 4, Session: "s"}
 	const record = "\x00\x00\x00\x0b\x01\x01k\x01v\x01\x02\x03\x04\x01s"
-	if got := string(AppendRecord(nil, &r)); got != record {
+	if got := string(AppendRecord(nil, &r, nil)); got != record {
 		t.Errorf("got %q", got)
 	}
 	c := Change{Op: "put", Revision: 4, Time: time.Unix(0, 5), Author: []byte("a"), Record: r}
-	if got := string(AppendChange(nil, &c)); got != "\x00\x00\x00\x1c\x03\x03put\x04\x05\x01a"+record+"\x00\x00\x00\x00" {
+	if got := string(AppendChange(nil, &c, nil)); got != "\x00\x00\x00\x1c\x03\x03put\x04\x05\x01a"+record+"\x00\x00\x00\x00" {
 		t.Errorf("got %q", got)
 	}
 }
@@ -64,7 +64,7 @@ func TestChanges_RejectsIncompleteLists(t *testing.T) {
 func TestRecords_IgnoresFieldsOfLaterVersions(t *testing.T) {
 	expiring := fullRecord
 	expiring.TTL, expiring.Expires = time.Minute, time.Unix(99, 1).UTC()
-	list := AppendEnd(finish(append(AppendRecord(nil, &expiring), "more"...), 0))
+	list := AppendEnd(finish(append(AppendRecord(nil, &expiring, nil), "more"...), 0, 0))
 	if got, err := Records(list); err != nil || !reflect.DeepEqual(got, []command.Record{expiring}) {
 		t.Errorf("got %+v, %v", got, err)
 	}
@@ -75,7 +75,7 @@ func TestRecords_AreIndependentOfTheListAndOfEachOther(t *testing.T) {
 	var want []command.Record
 	for i := range 100 {
 		want = append(want, command.Record{Key: fmt.Sprint("key", i), Value: bytes.Repeat([]byte{byte(i)}, 1+i*17)})
-		list = AppendRecord(list, &want[i])
+		list = AppendRecord(list, &want[i], nil)
 	}
 	list = AppendEnd(list)
 	got, err := Records(list)
@@ -102,7 +102,7 @@ func FuzzChanges(f *testing.F) {
 					r.Expires = time.Time{} // no node sends a time of expiry without a TTL
 				}
 			}
-			again = AppendChange(again, &changes[i])
+			again = AppendChange(again, &changes[i], nil)
 		}
 		if got, err := Changes(AppendEnd(again)); err != nil || !reflect.DeepEqual(got, changes) {
 			t.Errorf("%+v became %+v, %v", changes, got, err)
@@ -118,7 +118,7 @@ func TestReadRecords_UsesTheExpectedCountOnlyForCapacity(t *testing.T) {
 		if i == 500 {
 			want[i].Value = make([]byte, 3*partSize)
 		}
-		list = AppendRecord(list, &want[i])
+		list = AppendRecord(list, &want[i], nil)
 	}
 	for _, expected := range []int{-1, 0, 300, len(want), math.MaxInt} {
 		leading, rest, err := ReadRecords(bytes.NewReader(AppendEnd(list)), nil, expected)

@@ -2,7 +2,6 @@
 package openapitest
 
 import (
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -94,8 +93,11 @@ func gaps(responses []response) (found []string) {
 
 // allowsError reports whether the body can be an error in both of its forms.
 func (d described) allowsError() bool {
-	return d.Content["text/plain"] != nil && bytes.Contains(d.Content["application/json"], []byte(`"#/components/schemas/Error"`))
+	return d.Content["text/plain"] != nil && errorSchema.Match(d.Content["application/json"])
 }
+
+// errorSchema matches a reference to Error, or to a schema that includes it.
+var errorSchema = regexp.MustCompile(`"#/components/schemas/(Error|TxnConflict)"`)
 
 var wildcard = regexp.MustCompile(`[*:]([a-z]+)`)
 

@@ -15,10 +15,11 @@ var deflaters = sync.Pool{New: func() any {
 
 // Deflate compresses plain to a DEFLATE stream.
 func Deflate(plain []byte) []byte {
-	var out bytes.Buffer
+	out := bytes.NewBuffer(make([]byte, 0, len(plain)+len(plain)/1000+16)) // enough for data that does not shrink, so that it never doubles
 	w := deflaters.Get().(*flate.Writer)
 	defer deflaters.Put(w)
-	w.Reset(&out)
+	defer func() { *out = bytes.Buffer{} }() // The pooled writer must not keep the result in memory.
+	w.Reset(out)
 	_, _ = w.Write(plain) // a bytes.Buffer does not fail
 	_ = w.Close()
 	return out.Bytes()

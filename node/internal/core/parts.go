@@ -70,7 +70,6 @@ type IdleState interface {
 // StateReader reads the state and waits for it to change.
 type StateReader interface {
 	View() (command.View, error)
-	Export(ctx context.Context, prefix string, revision uint64, fn func(command.Record) error) error
 	// WriteSnapshot writes a snapshot file of the state. It passes the file's revision to begin.
 	WriteSnapshot(ctx context.Context, begin func(revision uint64) io.Writer) error
 

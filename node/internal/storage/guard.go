@@ -166,15 +166,6 @@ func (sg *StateGuard) View() (command.View, error) {
 	return sg.state.View()
 }
 
-// Export calls fn for every record under prefix, as of the given revision. Revision 0 means the
-// latest one. Export fails in the same cases as [StateGuard.View].
-func (sg *StateGuard) Export(ctx context.Context, prefix string, revision uint64, fn func(command.Record) error) error {
-	if err := sg.StateError(); err != nil {
-		return err
-	}
-	return sg.state.Export(ctx, prefix, revision, fn)
-}
-
 // WriteSnapshot writes a snapshot file of this node's state. It calls begin with the snapshot's revision,
 // and writes to the writer that begin returns. It fails in the same cases as [StateGuard.View], and with
 // the errors of [core.StateReader.WriteSnapshot].

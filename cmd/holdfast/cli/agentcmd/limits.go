@@ -57,8 +57,11 @@ func memoryCeiling(cgroupLimit func() (uint64, error)) int64 {
 
 // limitMemory tunes the garbage collector once a second until ctx is cancelled. The soft memory limit
 // never exceeds ceiling. GOMEMLIMIT and GOGC in the environment take precedence.
-func limitMemory(ctx context.Context, maxValue int, ceiling int64) {
-	goal := memoryGoal + valueRoom(maxValue)
+func limitMemory(ctx context.Context, role command.Role, maxValue int, ceiling int64) {
+	goal, slack, percentFor := memoryGoal+valueRoom(maxValue), memorySlack, garbagePercent
+	if role == command.RoleEdge {
+		goal, slack, percentFor = edgeMemoryGoal+valueRoom(maxValue), edgeMemorySlack, func(uint64) int { return edgeGarbagePercent }
+	}
 	limit, percent := debug.SetMemoryLimit, debug.SetGCPercent
 	if os.Getenv("GOMEMLIMIT") != "" {
 		limit = func(n int64) int64 { return n }
@@ -67,22 +70,23 @@ func limitMemory(ctx context.Context, maxValue int, ceiling int64) {
 		percent = func(n int) int { return n }
 	}
 	limit(min(goal, ceiling))
+	percent(min(percentFor(0), 100))
 	go func() {
 		defer limit(math.MaxInt64)
 		defer percent(100)
 		samples := []metrics.Sample{
 			{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}, {Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/scan/heap:bytes"},
 		}
-		values := valueTraffic{room: uint64(goal - memoryGoal)}
+		values := valueTraffic{room: uint64(valueRoom(maxValue))}
 		lastLimit, lastPercent := goal, 0
 		retry.Every(ctx, time.Second, func() {
 			metrics.Read(samples)
 			live, stacks := samples[0].Value.Uint64(), samples[1].Value.Uint64()
-			if want := memoryLimit(goal, live, stacks, samples[3].Value.Uint64()); want != lastLimit {
+			if want := memoryLimit(goal, slack, live, stacks, samples[3].Value.Uint64()); want != lastLimit {
 				limit(min(want, ceiling))
 				lastLimit = want
 			}
-			if want := garbagePercent(live); want != lastPercent {
+			if want := percentFor(live); want != lastPercent {
 				percent(want)
 				lastPercent = want
 			}
@@ -93,19 +97,13 @@ func limitMemory(ctx context.Context, maxValue int, ceiling int64) {
 	}()
 }
 
-// edgeGarbagePercent is the GOGC value of an edge. An edge often runs on a small machine, where memory
-// counts for more than speed.
-const edgeGarbagePercent = 33
-
-// saveMemory tunes the garbage collector for an edge. GOMEMLIMIT and GOGC in the environment take precedence.
-func saveMemory(ceiling int64) {
-	if os.Getenv("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(ceiling)
-	}
-	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(edgeGarbagePercent)
-	}
-}
+// An edge often runs on a small machine, where memory counts for more than speed. It has a fixed GOGC value, and
+// a goal that keeps it within 128 MiB.
+const (
+	edgeGarbagePercent = 33
+	edgeMemoryGoal     = 96 << 20
+	edgeMemorySlack    = 1.2
+)
 
 // valueTraffic detects the end of a burst of large values, after which their memory can be
 // released.
@@ -142,8 +140,8 @@ func (v *valueTraffic) ended(allocated uint64) bool {
 // memoryLimit returns the soft memory limit for the given live heap and goroutine stacks. Stacks
 // count because many idle connections use nearly as much stack as heap. scannable is the part of the
 // heap that has pointers, which includes garbage.
-func memoryLimit(goal int64, live, stacks, scannable uint64) int64 {
-	return max(goal, int64(memorySlack*float64(live)+float64(stacks+min(live, scannable))))
+func memoryLimit(goal int64, slack float64, live, stacks, scannable uint64) int64 {
+	return max(goal, int64(slack*float64(live)+float64(stacks+min(live, scannable))))
 }
 
 // garbagePercent returns the GOGC value for the given live heap. It is at least 100, and allows

@@ -15,18 +15,18 @@ import (
 func TestMemoryLimit_StaysAboveLiveMemory(t *testing.T) {
 	for _, live := range []uint64{0, 10 << 20, memoryGoal / 2, memoryGoal, 4 << 30} {
 		for _, stacks := range []uint64{0, memoryGoal / 2, memoryGoal} {
-			if got := memoryLimit(memoryGoal, live, stacks, 0); got < memoryGoal || got < int64(live)*5/4+int64(stacks) {
+			if got := memoryLimit(memoryGoal, memorySlack, live, stacks, 0); got < memoryGoal || got < int64(live)*5/4+int64(stacks) {
 				t.Errorf("limit for %d bytes in use and %d of stacks is %d", live, stacks, got)
 			}
 		}
 	}
-	if got := memoryLimit(memoryGoal, 50<<20, 1<<20, 50<<20); got != memoryGoal {
+	if got := memoryLimit(memoryGoal, memorySlack, 50<<20, 1<<20, 50<<20); got != memoryGoal {
 		t.Errorf("limit for little in use is %d; want %d", got, memoryGoal)
 	}
 }
 
 func TestMemoryLimit_LetsAHeapOfPointersDouble(t *testing.T) {
-	if got := memoryLimit(memoryGoal, memoryGoal, 0, memoryGoal/2); got < 2*memoryGoal {
+	if got := memoryLimit(memoryGoal, memorySlack, memoryGoal, 0, memoryGoal/2); got < 2*memoryGoal {
 		t.Errorf("the limit is %d, want at least %d", got, 2*memoryGoal)
 	}
 }
@@ -74,7 +74,7 @@ func TestLimitMemory_GrowsOnlyUpToTheCeiling(t *testing.T) {
 	t.Setenv("GOMEMLIMIT", "")
 	synctest.Test(t, func(t *testing.T) {
 		const ceiling = memoryGoal + 1<<20
-		limitMemory(t.Context(), command.DefaultMaxValue, ceiling)
+		limitMemory(t.Context(), command.RoleVoter, command.DefaultMaxValue, ceiling)
 		live := make([]byte, memoryGoal)
 		runtime.GC()
 		<-time.After(2 * time.Second) // virtual time
@@ -91,11 +91,8 @@ func TestMemoryCeiling_LeavesRoomInASmallContainer(t *testing.T) {
 	const container = 128 << 20
 	ceiling := memoryCeiling(func() (uint64, error) { return container, nil })
 	synctest.Test(t, func(t *testing.T) {
-		for role, tune := range map[string]func(){
-			"member": func() { limitMemory(t.Context(), maxMaxValue, ceiling) },
-			"edge":   func() { saveMemory(ceiling) },
-		} {
-			tune()
+		for _, role := range []command.Role{command.RoleVoter, command.RoleEdge} {
+			limitMemory(t.Context(), role, maxMaxValue, ceiling)
 			if got := debug.SetMemoryLimit(math.MaxInt64); got < container/2 || got > container*9/10 {
 				t.Errorf("%s: the limit is %d MiB", role, got>>20)
 			}

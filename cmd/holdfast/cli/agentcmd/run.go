@@ -28,12 +28,7 @@ func Run(ctx context.Context, cfg Config) error {
 		return err
 	}
 
-	ceiling := memoryCeiling(memlimit.FromCgroup)
-	if cfg.Role == command.RoleEdge {
-		saveMemory(ceiling)
-	} else {
-		limitMemory(ctx, cfg.MaxValue, ceiling)
-	}
+	limitMemory(ctx, cfg.Role, cfg.MaxValue, memoryCeiling(memlimit.FromCgroup))
 	raiseMaxProcs()
 	http.DisableRouterDebugging()
 	if os.Getenv("NOTIFY_SOCKET") != "" || os.Getpid() == 1 {
