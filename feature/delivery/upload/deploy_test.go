@@ -261,3 +261,30 @@ func TestDeploy_ObeysTheRulesOfOtherWrites(t *testing.T) {
 		n1.Expect("app/c", "1")
 	})
 }
+
+func TestDeploy_WithPruneCountsOnlyTheKeysThatChange(t *testing.T) {
+	long.Skip(t)
+	agenttest.Simulate(t, func(w *agenttest.World) {
+		n1 := w.StartHome(1)
+		d := client.DeployRequest{Prune: true}
+		for i := range command.MaxDeployKeys {
+			d.Keys = append(d.Keys, client.DeployKey{Key: fmt.Sprint(i), Value: []byte("v")})
+		}
+		first := wantDeploy(n1, nil, d)
+		d.Keys[0].Key = "renamed"
+		wantDeploy(n1, nil, d)
+		n1.Expect("app/renamed", "v")
+		if _, _, err := n1.KV().Get(w.Ctx, "app/0"); !errors.Is(err, client.ErrKeyNotFound) {
+			w.Errorf("the old name: %v", err)
+		}
+		if rec, _, err := n1.KV().Get(w.Ctx, "app/1"); err != nil || rec.ModifyRevision != first {
+			w.Errorf("an unchanged key: %+v, %v", rec, err)
+		}
+		for i := range d.Keys {
+			d.Keys[i].Key = fmt.Sprint("moved/", i)
+		}
+		if _, err := n1.KV().Deploy(w.Ctx, "app/", d); err == nil || !strings.Contains(err.Error(), "changes more than") {
+			w.Errorf("a rename of all keys: %v", err)
+		}
+	})
+}

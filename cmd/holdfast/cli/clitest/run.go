@@ -170,6 +170,16 @@ func Succeed(t *testing.T, args ...string) Result {
 	return r
 }
 
+// Put writes a key, and returns its revision as an argument for --rev.
+func Put(t *testing.T, key, value string) string {
+	t.Helper()
+	var written struct{ Index json.Number }
+	if err := json.Unmarshal([]byte(Succeed(t, "kv", "put", key, value, "--json").Out), &written); err != nil {
+		t.Fatal(err)
+	}
+	return written.Index.String()
+}
+
 // PutNow writes a key, waits for the backup, and returns a time at which the key had that value.
 func PutNow(l *Node, key, value string) string {
 	l.Request("PUT", "/v1/kv/"+key+"?journaled=backup", value)

@@ -1,10 +1,12 @@
 package kvcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -18,27 +20,32 @@ import (
 
 func newKVHistory() *cobra.Command {
 	var (
-		conn  cliutil.Conn
-		reads consistency.ReadFlags
-		span  client.Span
+		conn    cliutil.Conn
+		reads   consistency.ReadFlags
+		span    client.Span
+		recurse bool
 	)
 	cmd := &cobra.Command{
-		Use:   "history KEY",
-		Short: "List the changes to a key",
+		Use:   "history KEY|PREFIX/",
+		Short: "List the changes to a key or under a prefix",
 		Long: `List the changes to a key from history and then from the backup, newest first.
 A note says if older changes may be missing. Times come from the leader's clock.
 The BY column shows the author, if the write used an ACL token or --reason. Long
 values are shortened unless you use --json.
 
+If the argument ends with a slash, or with --recurse, list the changes of all
+keys that start with it. These come only from history, and not from the backup.
+
 The table shows when a lock was acquired or released, and the LOCK column names
 the session. History does not record whether a session released its lock or
-ended, so the column gives both causes if both are possible. With --json, Op is
-always put or delete, as in the HTTP API.
+ended, so the column gives both causes if both are possible. For one key, Op in
+--json is always put or delete, as in the HTTP API.
 
 To read other keys as of one of the changes, pass its index to "holdfast kv get
 --rev" or "holdfast kv list --rev".`,
-		Example: `  holdfast kv history app/colour --limit 10`,
-		Args:    cliutil.Args(1, 1),
+		Example: `  holdfast kv history app/colour --limit 10
+  holdfast kv history app/ --since 1h`,
+		Args: cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if span.Limit < 1 {
 				return problem.New("use 1 or more", "--limit %d is not a positive number", span.Limit)
@@ -53,13 +60,23 @@ To read other keys as of one of the changes, pass its index to "holdfast kv get
 				return err
 			}
 
-			changes, meta, err := c.History(cmd.Context(), args[0], span, opts...)
+			if !cmd.Flags().Changed("recurse") {
+				recurse = strings.HasSuffix(args[0], "/")
+			}
+			find := keyHistory
+			if recurse {
+				find = prefixHistory
+			}
+			changes, meta, note, err := find(cmd.Context(), c, args[0], span, opts)
 			if err != nil && !errors.Is(err, command.ErrKeyNotFound) {
 				return err
 			}
 			reads.Report(cmd.ErrOrStderr(), meta)
-
-			changes, note := continueInBackup(cmd.Context(), c, args[0], span, changes, meta.Oldest, opts)
+			if recurse && len(changes) == 0 {
+				if err := consistency.CheckEmptyListing(cmd, conn, c, args[0], meta); err != nil {
+					return err
+				}
+			}
 			if note != "" {
 				defer cmd.PrintErrln("note:", cliutil.Printable(note))
 			}
@@ -79,19 +96,67 @@ To read other keys as of one of the changes, pass its index to "holdfast kv get
 			if conn.JSON {
 				return cliutil.WriteJSON(cmd.OutOrStdout(), list)
 			}
-			linkChanges(cmd.Context(), c, args[0], changes, opts)
-			return display.WideTable(cmd, &conn, list, historyRows(changes), 0)
+			if !recurse {
+				linkChanges(cmd.Context(), c, args[0], changes, opts)
+			}
+			return display.WideTable(cmd, &conn, list, historyRows(changes, recurse), 0)
 		},
 	}
 
 	conn.Add(cmd)
 	reads.Add(cmd)
+	cmd.Flags().BoolVar(&recurse, "recurse", false, "list the changes of all keys that start with the argument")
 	cmd.Flags().Uint64Var(&span.From, "from", 0, "first revision to list")
 	cmd.Flags().Uint64Var(&span.To, "to", 0, "last revision to list")
 	cmd.Flags().String("since", "", "list the changes made after this time, "+display.TimeHelp)
 	cmd.Flags().String("until", "", "list the changes made up to this time (default: now)")
 	cmd.Flags().IntVar(&span.Limit, "limit", 100, "maximum number of changes to list")
 	return cmd
+}
+
+// keyHistory returns the changes of a key from history and the backup, and a note if older ones may be missing.
+func keyHistory(ctx context.Context, c *client.Client, key string, span client.Span, opts []client.ReadOption) (
+	changes []client.Change, meta client.Meta, note string, err error,
+) {
+	if changes, meta, err = c.History(ctx, key, span, opts...); err == nil || errors.Is(err, command.ErrKeyNotFound) {
+		changes, note = continueInBackup(ctx, c, key, span, changes, meta.Oldest, opts)
+	}
+	return changes, meta, note, err
+}
+
+// prefixHistory is like keyHistory for a prefix, without the backup. A node lists changes oldest first, so it reads
+// windows of revisions that go back from the newest, and doubles their size.
+func prefixHistory(ctx context.Context, c *client.Client, prefix string, span client.Span, opts []client.ReadOption) (
+	changes []client.Change, meta client.Meta, note string, err error,
+) {
+	if _, meta, err = c.Keys(ctx, prefix, "", append(slices.Clip(opts), client.Limit(1))...); err != nil {
+		return nil, meta, "", err
+	}
+	opts = append(slices.Clip(opts), client.MinIndex(meta.Applied, 0))
+	first, last := max(span.From, 1), min(cmp.Or(span.To, meta.Applied), meta.Applied)
+	for size := uint64(span.Limit); last >= first && len(changes) <= span.Limit; size *= 2 {
+		window := client.Span{From: max(first, last-min(size, last)+1), To: last}
+		var found []client.Change
+		_, _, err := c.Changes(ctx, prefix, window, func(ch client.Change) error {
+			found = append(found[max(len(found)-span.Limit, 0):], ch)
+			return nil
+		}, opts...)
+		switch e, ok := errors.AsType[*client.Error](err); {
+		case err == nil:
+			slices.Reverse(found)
+			changes, last = append(changes, found...), window.From-1
+		case !ok || !errors.Is(err, command.ErrCompacted):
+			return nil, meta, "", err
+		case window.From <= e.Oldest:
+			first, note = e.Oldest+1, fmt.Sprintf("history up to revision %d has been compacted, so older changes may be missing", e.Oldest)
+		case window.From == first:
+			return nil, meta, "", err
+		} // Otherwise the window began among the revisions that a recovery has skipped, and a larger one crosses them.
+	}
+	if len(changes) > span.Limit {
+		changes, note = changes[:span.Limit], fmt.Sprintf("the list ends at --limit %d, and there are older changes", span.Limit)
+	}
+	return changes, meta, note, nil
 }
 
 // linkChanges sets Prev in the changes to key, which are listed newest first. The predecessor of the
@@ -133,12 +198,15 @@ func describeLock(ch client.Change) (op client.Op, note string) {
 }
 
 // historyRows returns the table of changes. It has the columns TTL, LOCK and BY only if they are needed.
-func historyRows(changes []client.Change) [][]string {
+func historyRows(changes []client.Change, withKeys bool) [][]string {
 	locks := slices.ContainsFunc(changes, func(ch client.Change) bool { _, note := describeLock(ch); return note != "" })
 	authors := slices.ContainsFunc(changes, func(ch client.Change) bool { return ch.Author != nil })
 	ttls := slices.ContainsFunc(changes, func(ch client.Change) bool { return ch.Record.TTL != 0 })
 	var rows [][]string
-	add := func(row []string, ttl, lock, author string) {
+	add := func(row []string, key, ttl, lock, author string) {
+		if withKeys {
+			row = slices.Insert(row, 3, key)
+		}
 		if ttls {
 			row = append(row, ttl)
 		}
@@ -150,7 +218,7 @@ func historyRows(changes []client.Change) [][]string {
 		}
 		rows = append(rows, row)
 	}
-	add([]string{"INDEX", "TIME", "CHANGE", "FLAGS", "SIZE", "VALUE"}, "TTL", "LOCK", "BY")
+	add([]string{"INDEX", "TIME", "CHANGE", "FLAGS", "SIZE", "VALUE"}, "KEY", "TTL", "LOCK", "BY")
 	for _, ch := range changes {
 		op, note := describeLock(ch)
 		ch.Op = op
@@ -158,7 +226,7 @@ func historyRows(changes []client.Change) [][]string {
 		if ch.Record.TTL != 0 {
 			ttl = ch.Record.TTL.String()
 		}
-		add(display.HistoryRow(ch), ttl, note, display.AuthorLine(ch.Author))
+		add(display.HistoryRow(ch), ch.Record.Key, ttl, note, display.AuthorLine(ch.Author))
 	}
 	return rows
 }

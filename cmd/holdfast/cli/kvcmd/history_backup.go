@@ -158,24 +158,3 @@ func getFromBackup(ctx context.Context, c *client.Client, key string, revision u
 	}
 	return changes[0].Record, nil
 }
-
-// listFromBackup is like getFromBackup for a prefix. Its error extends compacted, the error from history.
-func listFromBackup(ctx context.Context, c *client.Client, prefix string, revision uint64, compacted error) ([]command.Record, client.Meta, error) {
-	records, meta, err := c.ListInBackup(ctx, prefix, revision)
-	if err != nil {
-		err = cliutil.Reword(compacted.Error()+". "+whyNoBackup(ctx, c, err), compacted)
-	}
-	return records, meta, err
-}
-
-// keysFromBackup is like listFromBackup, but returns names as client.Client.Keys does.
-func keysFromBackup(ctx context.Context, c *client.Client, prefix, separator string, revision uint64, compacted error) (keys []string, _ client.Meta, _ error) {
-	records, meta, err := listFromBackup(ctx, c, prefix, revision, compacted)
-	for _, r := range records {
-		if group, _, found := strings.Cut(strings.TrimPrefix(r.Key, prefix), separator); found && separator != "" {
-			r.Key = prefix + group + separator
-		}
-		keys = append(keys, r.Key)
-	}
-	return slices.Compact(keys), meta, err
-}

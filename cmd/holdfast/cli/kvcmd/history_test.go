@@ -115,3 +115,32 @@ func TestKVHistory_ShowsLocks(t *testing.T) {
 		"3      -     put     0      1 B   x      session a holds it\n"+
 		"2      -     lock    0      1 B   y      session a acquired it\n")
 }
+
+func TestKVHistory_ListsTheChangesUnderAPrefix(t *testing.T) {
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "other")
+	clitest.SucceedLines(t, "kv put app/a 1", "kv put apple 1", "kv put app/b 2")
+	kept := clitest.Put(t, "other", "1")
+	for i := range 20 {
+		clitest.Put(t, "other", fmt.Sprint(i))
+	}
+	clitest.SucceedLines(t, "kv put app/a 3", "kv delete app/b")
+	want := func(args, changes, note string) {
+		t.Helper()
+		var list []display.Change
+		r := clitest.Succeed(t, strings.Fields("kv history --json "+args)...)
+		err := json.Unmarshal([]byte(r.Out), &list)
+		var got []string
+		for _, ch := range list {
+			got = append(got, ch.KV.Key+"="+string(ch.KV.Value))
+		}
+		if err != nil || strings.Join(got, " ") != changes || !strings.Contains(r.Err, note) || (note == "" && r.Err != "") {
+			t.Errorf("%s: got %v, want %s: %v %s", args, got, changes, err, r.Err)
+		}
+	}
+	want("app/", "app/b= app/a=3 app/b=2 app/a=1", "")
+	want("app/ --limit 3", "app/b= app/a=3 app/b=2", "there are older changes")
+	want("app --recurse --to "+kept, "app/b=2 apple=1 app/a=1", "")
+	clitest.WantLine(t, "kv history app/ --recurse=false", 1, "does not exist")
+	clitest.Succeed(t, "operator", "compact", "--rev", kept)
+	want("app/", "app/b= app/a=3", "has been compacted")
+}

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -67,11 +66,13 @@ too short.`,
 				return err
 			}
 
+			l := listing{cmd: cmd, conn: conn, c: c, reads: reads, opts: opts, keys: command.Range{Prefix: args[0]}}
+			l.search.Separator = separator
 			if keys {
-				return printKeys(cmd, conn, c, reads, args[0], separator, false, opts)
+				return l.printKeys()
 			}
 			if recurse {
-				return printRecords(cmd, conn, c, reads, args[0], opts, func(w io.Writer, records []command.Record) error {
+				return l.printRecords(func(w io.Writer, records []command.Record) error {
 					for _, r := range records {
 						fmt.Fprintf(w, "%s:%s\n", r.Key, r.Value)
 					}
@@ -120,142 +121,6 @@ too short.`,
 	cmd.Flags().BoolVar(&keys, "keys", false, "print only the names of the keys that start with KEY")
 	cmd.Flags().StringVar(&separator, "separator", "", "separator at which --keys truncates and groups names, such as /")
 	return cmd
-}
-
-func newKVList() *cobra.Command {
-	var (
-		conn      cliutil.Conn
-		reads     consistency.ReadFlags
-		long      bool
-		keys      bool
-		count     bool
-		separator string
-	)
-	cmd := &cobra.Command{
-		Use:   "list [PREFIX]",
-		Short: "List keys",
-		Long: `List the keys that start with PREFIX, or all keys, one per line in ascending
-order.`,
-		Example: `  holdfast kv list app/
-
-  # List only the top level
-  holdfast kv list --separator /`,
-		Args: cliutil.Args(0, 1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if long && (keys || count || separator != "") {
-				return problem.New("remove one of them", "--long cannot be used with --keys, --count or --separator")
-			}
-			c, opts, err := reads.Open(cmd, &conn)
-			if err != nil {
-				return err
-			}
-			prefix := strings.Join(args, "")
-			if !long {
-				return printKeys(cmd, conn, c, reads, prefix, separator, count, opts)
-			}
-			return printRecords(cmd, conn, c, reads, prefix, opts, func(w io.Writer, records []command.Record) error {
-				return printRecordTable(w, records, display.TerminalWidth(cmd.OutOrStdout()))
-			})
-		},
-	}
-	conn.Add(cmd)
-	reads.Add(cmd)
-	reads.AddRev(cmd)
-	reads.AddHeld(cmd)
-	cmd.Flags().BoolVarP(&long, "long", "l", false, "print a table with flags, sizes and revisions, or full records with --json")
-	cmd.Flags().BoolVar(&keys, "keys", false, "print only key names (the default)")
-	cmd.Flags().BoolVar(&count, "count", false, "print only the number of keys")
-	cmd.Flags().StringVar(&separator, "separator", "", "separator at which names are truncated and grouped, such as /")
-	return cmd
-}
-
-// printRecordTable prints the table of kv list --long within width columns. See display.FitTable.
-func printRecordTable(w io.Writer, records []command.Record, width int) error {
-	rows := [][]string{{"KEY", "FLAGS", "SIZE", "CREATED", "MODIFIED", "SESSION"}}
-	expiring := slices.ContainsFunc(records, func(r command.Record) bool { return r.TTL != 0 })
-	if expiring {
-		rows[0] = append(rows[0], "TTL", "EXPIRES")
-	}
-	for _, r := range records {
-		row := []string{
-			r.Key, fmt.Sprint(r.Flags), units.Bytes(uint64(len(r.Value))),
-			fmt.Sprint(r.CreateRevision), fmt.Sprint(r.ModifyRevision), r.Session,
-		}
-		if expiring {
-			row = append(row, command.FormatTTL(r.TTL), formatExpiry(r.Expires))
-		}
-		rows = append(rows, row)
-	}
-	return display.FitTable(w, rows, 0, width)
-}
-
-func printKeys(
-	cmd *cobra.Command, conn cliutil.Conn, c *client.Client, reads consistency.ReadFlags, prefix, separator string, count bool, opts []client.ReadOption,
-) error {
-	if count && separator == "" {
-		n, meta, err := c.Count(cmd.Context(), prefix, opts...)
-		if errors.Is(err, command.ErrCompacted) && reads.Rev > 0 {
-			var keys []string
-			keys, meta, err = keysFromBackup(cmd.Context(), c, prefix, "", reads.Rev, err)
-			n = uint64(len(keys))
-		}
-		if err != nil {
-			return err
-		}
-		if err := reads.ReportListing(cmd, conn, c, prefix, meta, n == 0); err != nil {
-			return err
-		}
-		_, err = fmt.Fprintln(cmd.OutOrStdout(), n)
-		return err
-	}
-
-	keys, meta, err := c.Keys(cmd.Context(), prefix, separator, opts...)
-	if errors.Is(err, command.ErrCompacted) && reads.Rev > 0 {
-		keys, meta, err = keysFromBackup(cmd.Context(), c, prefix, separator, reads.Rev, err)
-	}
-	if err != nil {
-		return err
-	}
-
-	if err := reads.ReportListing(cmd, conn, c, prefix, meta, len(keys) == 0); err != nil {
-		return err
-	}
-
-	if count {
-		_, err := fmt.Fprintln(cmd.OutOrStdout(), len(keys))
-		return err
-	}
-	if conn.JSON {
-		if keys == nil {
-			keys = []string{}
-		}
-		return cliutil.WriteJSON(cmd.OutOrStdout(), keys)
-	}
-	return cliutil.Buffered(cliutil.DataOutput(cmd), func(w io.Writer) error {
-		for _, k := range keys {
-			fmt.Fprintln(w, k)
-		}
-		return nil
-	})
-}
-
-func printRecords(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, reads consistency.ReadFlags, prefix string, opts []client.ReadOption,
-	print func(io.Writer, []command.Record) error,
-) error {
-	records, meta, err := c.List(cmd.Context(), prefix, opts...)
-	if errors.Is(err, command.ErrCompacted) && reads.Rev > 0 {
-		records, meta, err = listFromBackup(cmd.Context(), c, prefix, reads.Rev, err)
-	}
-	if err != nil {
-		return err
-	}
-	if err := reads.ReportListing(cmd, conn, c, prefix, meta, len(records) == 0); err != nil {
-		return err
-	}
-	if conn.JSON {
-		return writeListing(cmd, conn, c, prefix, meta, display.EntriesOf(records))
-	}
-	return cliutil.Buffered(cliutil.DataOutput(cmd), func(w io.Writer) error { return print(w, records) })
 }
 
 // reportWrite prints the result of a successful write.

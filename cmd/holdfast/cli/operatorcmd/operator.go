@@ -25,10 +25,10 @@ func NewCommand(promoteSite *cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "operator",
 		Short: "Manage members, leadership and cluster security",
-		Long: `Manage the cluster's members, leadership, autopilot, TLS and join tokens, and
-promote a site after a disaster.`,
+		Long: `Manage the cluster's members, leadership, autopilot, TLS and join tokens,
+compact its history, and promote a site after a disaster.`,
 	}
-	return cliutil.Group(cmd, newTransferLeader(), promoteSite, newAdvanceRevision(), newLockPause(), newLostSecurity(), newRemovePeer(),
+	return cliutil.Group(cmd, newTransferLeader(), promoteSite, newCompact(), newAdvanceRevision(), newLockPause(), newLostSecurity(), newRemovePeer(),
 		newLockout(), newReadmit(), newListPeers(), newAutopilot(), newTLS(), newTLSSecret(), newJoinToken(), newCA())
 }
 
