@@ -58,7 +58,7 @@ func TestContent_SurvivesEveryCodecAndCopy(t *testing.T) {
 		txn, _, err := a.kv.Txn(a.ctx, []client.TxnOp{{Verb: command.VerbGet, Key: "k"}})
 		a.must(err)
 		want("transaction", txn.Records[0], 0)
-		decoded, err := compact.Records(compact.AppendEnd(compact.AppendRecord(nil, &history[0].Record)))
+		decoded, err := compact.Records(compact.AppendEnd(compact.AppendRecord(nil, &history[0].Record, nil)))
 		a.must(err)
 		want("compact encoding", decoded[0], 0)
 

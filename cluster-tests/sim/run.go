@@ -366,7 +366,7 @@ func (o *outcome) execute(s *scenario, w *watchdog) error {
 
 	h := history.New()
 	o.history = h
-	env := &workload.Env{Nodes: c.nodes(), History: h, Seed: s.seed, Think: s.think, Clients: s.clients}
+	env := &workload.Env{Nodes: c.nodes(), History: h, Seed: s.seed, Think: s.think, Clients: s.clients, MayCompact: s.plan.shortHistory}
 	c.onStateLoss = h.RecordStateLoss
 	checked := !s.rewinds
 	for _, load := range s.workloads {

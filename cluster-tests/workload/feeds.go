@@ -31,6 +31,8 @@ import (
 //   - The initial listing of a stream is the state at a single index.
 //   - A subscriber is told that history was compacted only if it really fell behind. It then starts
 //     over.
+//   - A stream with progress ends each revision before the next begins, and no stream ends one early.
+//   - A range of keys is the state at its revision, and compacted history is gone; see feeds_ranges.go.
 type Feeds struct{ subscribers []*subscriber }
 
 // NewFeeds returns a new Feeds workload.
@@ -48,6 +50,7 @@ type Follow struct {
 	Init          bool
 	From          uint64
 	AtEdge        bool // set for a stream that is read from an edge
+	Progress      bool
 }
 
 // Event is one event of a stream. ID is the position from which a client would resume after it.
@@ -59,6 +62,9 @@ type Event struct {
 	Oldest uint64
 	// Opened is the node's revision when the stream began. It is set in "compacted" events.
 	Opened uint64 `json:",omitempty"`
+	// AwaitsEnd is set for a change in a stream whose node has confirmed the parameter progress. The sync event
+	// that ends its revision is recorded as an event with only an ID.
+	AwaitsEnd bool `json:",omitempty"`
 }
 
 // StreamEvents is the Op.Out of a stream: the events received until it was closed.
@@ -87,16 +93,23 @@ func (w *Feeds) Clients(ctx context.Context, e *Env) {
 			f.in.Prefix = fmt.Sprintf("feeds/%d/", i%feedDirs)
 		}
 		if f.stream {
-			f.in.Init, f.in.From = i%3 == 0, 0
+			f.in.Init, f.in.From, f.in.Progress = i%3 == 0, 0, i%4 != 2
 			if !f.in.Init {
 				f.in.After = "0" // resume from the very beginning
 			}
 		}
 		w.subscribers = append(w.subscribers, f)
 	}
-	e.each(writers+subscribers, func(id int) {
-		if id < writers {
+	e.each(writers+subscribers+2, func(id int) {
+		switch {
+		case id < writers:
 			w.write(ctx, e, id)
+			return
+		case id == writers+subscribers:
+			w.listRanges(ctx, e, id)
+			return
+		case id > writers+subscribers:
+			w.compact(ctx, e, id)
 			return
 		}
 		f := w.subscribers[id-writers]
@@ -197,6 +210,10 @@ func (f *subscriber) read(ctx context.Context, e *Env, n *Node) (ok bool) {
 	if f.in.Init {
 		path += "&init"
 	}
+	if f.in.Progress {
+		path += "&progress"
+	}
+	listing := strings.Contains(f.in.After, "@") || (f.in.Init && f.in.After == "")
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, path, nil)
 	if err != nil {
 		p.Refused(err.Error())
@@ -239,6 +256,11 @@ func (f *subscriber) read(ctx context.Context, e *Env, n *Node) (ok bool) {
 			}
 			continue
 		}
+		if event.Name == "heartbeat" || (event.Name == "sync" && !listing && f.in.Progress) {
+			event.Name, data = "", ""
+		}
+		listing = listing && event.Name != "sync"
+		event.AwaitsEnd = data != "" && res.Header.Get("X-Holdfast-Progress") != ""
 		if data != "" {
 			if err := json.Unmarshal([]byte(data), &event); err != nil {
 				p.Decided(Broken{fmt.Sprintf("event %.200q: %v", data, err)})
@@ -295,6 +317,7 @@ func (w *Feeds) Check(ops []history.Op) []Anomaly {
 	if past.whole() {
 		found = append(found, past.predecessors()...)
 	}
+	found = append(found, past.checkRanges(ops)...)
 	j := &feedChecker{past: past, ids: map[string]string{}, under: map[string][]Change{}, subscribers: map[int]*followed{}}
 	for _, o := range ops {
 		if o.Name == "last" && o.Out == false {
@@ -475,6 +498,8 @@ func (j *feedChecker) event(f *followed, in Follow, e Event) (kind, text string)
 		return "broken answer", fmt.Sprintf("%+v comes before the list has ended", e.Change)
 	case index == f.index && (f.k < 0 || place <= f.k):
 		return "going back", fmt.Sprintf("id %q after %d.%d", e.ID, f.index, f.k)
+	case e.AwaitsEnd && index > f.index && f.k >= 0:
+		return "no end of a revision", fmt.Sprintf("id %q after %d.%d", e.ID, f.index, f.k)
 	}
 	name := fmt.Sprintf("%d %s", index, e.KV.Key)
 	if other, ok := j.ids[name]; ok && other != e.ID {
@@ -482,7 +507,7 @@ func (j *feedChecker) event(f *followed, in Follow, e Event) (kind, text string)
 	}
 	j.ids[name] = e.ID
 	kind, text = j.next(f, in.Prefix, e.Change)
-	f.k = place
+	f.index, f.k = index, place
 	return kind, text
 }
 

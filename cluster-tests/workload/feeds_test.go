@@ -147,3 +147,40 @@ func TestFeedsCheck_HandlesLongHistories(t *testing.T) {
 }
 
 func BenchmarkFeedsCheck(b *testing.B) { benchmarkCheck(b, NewFeeds(), longFeedsHistory()) }
+
+func TestFeedsCheck_FindsWrongRangesEndsAndCompactions(t *testing.T) {
+	x, y := changed(2, "feeds/0/x", "0.0", "", 0), changed(3, "feeds/1/y", "0.1", "", 0)
+	awaiting := func(c Change) Event { e := c.event(0); e.AwaitsEnd = true; return e }
+	page := func(more bool, changes ...Change) (p RangePage) {
+		for _, c := range changes {
+			p.Entries = append(p.Entries, c.KV)
+		}
+		p.Applied, p.More = 4, more
+		return p
+	}
+	for name, c := range map[string]struct {
+		in, out any
+		kinds   []string
+	}{
+		"reverse":               {Range{Reverse: true, Limit: 5}, page(false, y, x), nil},
+		"a first page":          {Range{Reverse: true, Limit: 1}, page(true, y), nil},
+		"the wrong order":       {Range{Reverse: true, Limit: 5}, page(false, x, y), []string{"wrong range"}},
+		"the end is included":   {Range{Before: y.KV.Key, Limit: 5}, page(false, x, y), []string{"wrong range"}},
+		"a key is skipped":      {Range{Reverse: true, Limit: 1}, page(true, x), []string{"not the state it says"}},
+		"more is not announced": {Range{Limit: 1}, page(false, x), []string{"not the state it says"}},
+		"gone without cause":    {Range{Limit: 1, Revision: 2}, RangePage{Gone: true}, []string{"compacted without cause"}},
+		"compacted, but served": {Range{Limit: 1, Revision: 2}, page(false, x), []string{"not compacted"}},
+		"revisions that end":    {Follow{After: "0"}, StreamEvents{[]Event{awaiting(x), {ID: "2"}, awaiting(y)}}, nil},
+		"an end is missing":     {Follow{After: "0"}, StreamEvents{[]Event{awaiting(x), awaiting(y)}}, []string{"no end of a revision"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var m testHistory
+			m.op(0, 1, "edit", []Edit{{Target: x.KV.Key, Value: "0.0"}}, uint64(2))
+			m.op(2, 3, "edit", []Edit{{Target: y.KV.Key, Value: "0.1"}}, uint64(3))
+			m.op(4, 5, "compact", nil, Compacted{Oldest: 3, Index: 4})
+			m.op(6, 7, "read", c.in, c.out)
+			m.addLogs(x, y)
+			wantAnomalies(t, NewFeeds(), m, c.kinds...)
+		})
+	}
+}

@@ -15,7 +15,8 @@ var Guarantees = map[string]string{
 	"queues":     "No second holder while the first relies on its lock; fencing tokens rise; keys end with their sessions",
 	"semaphores": "The holders never exceed the limit; sessions work as documented",
 	"watches":    "No change is missed; waiting queries are woken",
-	"feeds":      "Each change arrives once, in order, with the same ID at every node",
+	"feeds": "Each change arrives once, in order, with the same ID at every node; a revision ends before the next; " +
+		"a range is the state at its revision; compacted history is gone",
 	"expiry":     "No key expires early; a renewal keeps the ModifyIndex; all keys are gone in the end",
 	"increments": "Each is applied once, in real-time order; results are unique; bounds hold",
 	"backups":    "A restore has exactly the writes up to its point in time; a write that waited is in the journal",

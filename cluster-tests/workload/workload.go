@@ -74,6 +74,8 @@ type Env struct {
 	Think time.Duration
 	// Clients is the approximate number of clients per workload.
 	Clients int
+	// MayCompact lets a workload drop the history of all workloads.
+	MayCompact bool
 
 	mu       sync.Mutex
 	inFlight map[*Node]int  // number of requests in flight to each node
