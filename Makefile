@@ -115,8 +115,8 @@ bench-expiry: ## measure how 1,000,000 keys that expire together delay other wri
 	go test -run '^TestMeasureExpiry$$' -count 1 -timeout 1h -v ./cluster-tests/benchmarks -measure $(EXPIRY_FLAGS)
 
 .PHONY: bench-deploy
-bench-deploy: ## measure how the largest deploy delays other writes, and the memory of an edge that follows it
-	go test -run '^TestMeasureDeploy$$' -count 1 -timeout 1h -v ./cluster-tests/benchmarks -measure
+bench-deploy: ## measure how the largest deploy delays other writes, and the memory of nodes that pass it to 200 watchers
+	go test -run '^TestMeasureDeploy' -count 1 -timeout 1h -v ./cluster-tests/benchmarks -measure
 
 .PHONY: bench-migrate
 bench-migrate: bin/peers/etcd ## measure mirroring from a real etcd under load

@@ -69,6 +69,15 @@ compose-test: image-context ## test the Compose files, including a site that is 
 	docker build -q --target prebuilt -t holdfast:compose-test -f Dockerfile bin/image
 	HOLDFAST_IMAGE=holdfast:compose-test $(TEST) -run '^TestCompose' ./cluster-tests/deploy -compose
 
+# The generated clients are a separate module. The client of all operations only has to compile.
+OAPI_CODEGEN = go run github.com/oapi-codegen/oapi-codegen/v2/cmd/oapi-codegen@v2.9.0 -generate types,client
+.PHONY: openapi-test
+openapi-test: build ## generate clients from docs/openapi.json, and use the one for applications
+	cd cluster-tests/openapi && mkdir -p app all && \
+		$(OAPI_CODEGEN) -package app -include-tags application -o app/client.go ../../docs/openapi.json && \
+		$(OAPI_CODEGEN) -package all -o all/client.go ../../docs/openapi.json && \
+		go vet ./... && $(TEST) .
+
 # Tests of the web UI in Chromium. They are a separate module, and build the binary themselves.
 PAGE_TEST = cd cluster-tests/page && $(TEST)
 page-test: ## test everyday tasks in the web UI with Chromium
