@@ -1,7 +1,6 @@
 package benchmarks
 
 import (
-	"crypto/rand"
 	"fmt"
 	"slices"
 	"testing"
@@ -37,12 +36,7 @@ func TestMeasureDeploy(t *testing.T) {
 	}
 	fmt.Printf("\nwithout a deploy: the longest put takes %v\n", longestPut(time.After(3*time.Second)))
 	for range 3 {
-		var d client.DeployRequest
-		for i := range command.MaxDeployKeys {
-			value := make([]byte, command.MaxDeployBytes/command.MaxDeployKeys-len("config/00000"))
-			rand.Read(value)
-			d.Keys = append(d.Keys, client.DeployKey{Key: fmt.Sprintf("%05d", i), Value: value})
-		}
+		d := randomDeploy(command.MaxDeployKeys)
 		_, listing, err := home.Keys(t.Context(), "config/", "", client.Limit(1))
 		c.Must(err)
 		began, done := time.Now(), make(chan time.Time, 1)
