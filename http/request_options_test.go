@@ -456,7 +456,9 @@ func TestDeleteKey_RecursesOnlyIfAsked(t *testing.T) {
 			t.Errorf("recurse=%s left %+v", value, es)
 		}
 	}
-	want(t, ask(t, newTestServer(t, newFakeNode()), "DELETE", "/v1/kv/?recurse=false", nil), 400, "Missing key name")
+	for _, query := range []string{"recurse=false", "recurse=false&recurse"} {
+		want(t, ask(t, newTestServer(t, newFakeNode()), "DELETE", "/v1/kv/?"+query, nil), 400, "Missing key name")
+	}
 }
 
 func TestQuery_RejectsAMisspelledSafeguardOfAWrite(t *testing.T) {

@@ -188,7 +188,8 @@ var (
 	paramsOfSwitches = ParamSet(ParamCount, ParamReverse, ParamStream, ParamInit, ParamProgress, ParamStrict, ParamRenew)
 )
 
-// scopeParams select a part of a Consul installation. Only Query.checkScope reads them.
+// scopeParams select a part of a Consul installation. They are not of type Param, whose 64 values are scarce,
+// because only Query.checkScope reads them.
 var scopeParams = [...]string{"datacenter", "dc", "ns", "partition"}
 
 // Query is a parsed query string. It holds the first value of each parameter that the route
@@ -221,6 +222,7 @@ func (q *Query) Get(p Param) string {
 // repeated with a different value.
 func (q *Query) parse(method, raw string, allowed Params) error {
 	q.given, q.undeclared, q.scope = 0, 0, [len(scopeParams)]string{}
+	var off Params
 	for raw != "" {
 		var pair string
 		pair, raw, _ = strings.Cut(raw, "&")
@@ -252,13 +254,15 @@ func (q *Query) parse(method, raw string, allowed Params) error {
 		if q.Has(p) && value != q.values[p] {
 			return BadRequest("Invalid " + name + ": it is given more than once, with different values").Advise("give it once")
 		}
+		q.given |= 1 << p
+		q.values[p] = value
 		// Unlike in Consul, recurse=false does not delete more than was asked.
 		isSwitch := paramsOfSwitches.has(p) || (p == ParamRecurse && method == nethttp.MethodDelete)
-		if !isSwitch || !meansFalse(value) {
-			q.given |= 1 << p
-			q.values[p] = value
+		if isSwitch && meansFalse(value) {
+			off |= 1 << p
 		}
 	}
+	q.given &^= off
 	return nil
 }
 
