@@ -148,7 +148,8 @@ func prefixHistory(ctx context.Context, c *client.Client, prefix string, span cl
 		case !ok || !errors.Is(err, command.ErrCompacted):
 			return nil, meta, "", err
 		case window.From <= e.Oldest:
-			first, note = e.Oldest+1, fmt.Sprintf("history up to revision %d has been compacted, so older changes may be missing", e.Oldest)
+			first = max(e.Oldest, window.From+1) // The oldest revision is not listed if it is a restore.
+			note = fmt.Sprintf("history before revision %d has been compacted, so older changes may be missing", first)
 		case window.From == first:
 			return nil, meta, "", err
 		} // Otherwise the window began among the revisions that a recovery has skipped, and a larger one crosses them.

@@ -119,7 +119,7 @@ func TestKVHistory_ShowsLocks(t *testing.T) {
 func TestKVHistory_ListsTheChangesUnderAPrefix(t *testing.T) {
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "other")
 	clitest.SucceedLines(t, "kv put app/a 1", "kv put apple 1", "kv put app/b 2")
-	kept := clitest.Put(t, "other", "1")
+	kept := clitest.Put(t, "other", "kept")
 	for i := range 20 {
 		clitest.Put(t, "other", fmt.Sprint(i))
 	}
@@ -143,4 +143,6 @@ func TestKVHistory_ListsTheChangesUnderAPrefix(t *testing.T) {
 	clitest.WantLine(t, "kv history app/ --recurse=false", 1, "does not exist")
 	clitest.Succeed(t, "operator", "compact", "--rev", kept)
 	want("app/", "app/b= app/a=3", "has been compacted")
+	clitest.SucceedLines(t, "kv put app/c 4", "operator compact")
+	want("app/", "app/c=4", "has been compacted")
 }

@@ -192,10 +192,13 @@ func (l *listing) printKeys() error {
 		}
 	}
 	names, meta, err := l.names()
-	if l.count || err != nil {
+	if l.count {
 		return l.printCount(meta, len(names), err)
 	}
-	if err := l.report(meta, len(names)); err != nil {
+	if err == nil {
+		err = l.report(meta, len(names))
+	}
+	if err != nil {
 		return err
 	}
 	if l.conn.JSON {
