@@ -217,45 +217,37 @@ func (d *deploy) plan() (c *command.Deploy, effects command.Plan, err error) {
 // prune leaves out the keys that would not change, and adds the deletes of the keys that the request does not name. It
 // returns how many of those are not renamed.
 func (d *deploy) prune(v command.View) (lost int, err error) {
+	var changed, deleted []command.DeployKey
+	guarded := map[string]bool{} // the named keys that the condition covers
+	err = d.condition.Scan(v.ScanKeys, d.prefix, func(key string, _ uint64) bool {
+		name := strings.Clone(key[len(d.prefix):])
+		if d.named[key] {
+			guarded[name] = true
+		} else {
+			deleted = append(deleted, command.DeployKey{Key: name, Delete: true})
+		}
+		return len(deleted) <= command.MaxDeployKeys
+	})
+	if err != nil {
+		return 0, err
+	}
 	var balance effect.Balance
-	var changed []command.DeployKey
 	v.BorrowValues()
-	for _, k := range d.Keys {
+	for i, k := range slices.Concat(d.Keys, deleted) {
 		switch old, err := v.Get(d.prefix + k.Key); {
 		case errors.Is(err, command.ErrKeyNotFound):
 			balance.Create(k.Value)
 		case err != nil:
 			return 0, err
-		case !k.Delete && old.Copied().Equal(command.Content{Value: k.Value, Flags: k.Flags}) && !d.ignores(k.Key):
-			continue // The condition ensures that the key stays so.
+		case i >= len(d.Keys):
+			balance.Delete(old.Value)
+		case !k.Delete && guarded[k.Key] && old.Copied().Equal(command.Content{Value: k.Value, Flags: k.Flags}):
+			continue
 		}
 		changed = append(changed, k)
 	}
 	d.Keys = changed
-	err = d.condition.Scan(v.ScanKeys, d.prefix, func(key string, _ uint64) bool {
-		if !d.named[key] {
-			d.Keys = append(d.Keys, command.DeployKey{Key: strings.Clone(key[len(d.prefix):]), Delete: true})
-		}
-		return len(d.Keys) <= command.MaxDeployKeys
-	})
-	if err = cmp.Or(err, d.checkSize()); err != nil {
-		return 0, err
-	}
-	for _, k := range d.Keys[len(changed):] {
-		old, err := v.Get(d.prefix + k.Key)
-		if err != nil {
-			return 0, err
-		}
-		balance.Delete(old.Value)
-	}
-	return balance.Lost(), nil
-}
-
-// ignores reports whether the condition leaves out the key with the given relative name.
-func (d *deploy) ignores(name string) bool {
-	return slices.ContainsFunc(d.Ignore, func(ignored string) bool {
-		return name == ignored || (strings.HasSuffix(ignored, "/") && strings.HasPrefix(name, ignored))
-	})
+	return balance.Lost(), d.checkSize()
 }
 
 // addCondition makes c fail if the prefix has changed.
