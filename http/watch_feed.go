@@ -135,6 +135,7 @@ func (s *Server) getFeed(x *Exchange, prefix string) error {
 
 	s.feeds.Join(&f.Cursor, applied)
 	defer s.feeds.Leave(&f.Cursor)
+	x.limitUnsent()
 	if err := f.run(); err != nil {
 		x.Log().Debug("change stream was interrupted", "prefix", prefix, "error", err)
 		panic(nethttp.ErrAbortHandler)
@@ -282,7 +283,8 @@ func (f *feedRequest) run() error {
 
 		gone, some := false, len(b) > 0
 		if some {
-			gone = f.sendEvents(b) != nil
+			gone = f.sendParts(b, &f.Values) != nil
+			f.Values.Reset()
 		}
 		if cap(b) <= maxPooledBuffer {
 			*buffer = b
@@ -355,25 +357,13 @@ func (f *feedRequest) withinSubset(b []byte, err error) ([]byte, error) {
 // it sends a compacted event and returns true.
 func (f *feedRequest) rejectUnknownPosition() bool {
 	at := f.x.s.feeds.Position(&f.Cursor).Revision
-	var now command.ReadInfo
-	if _, err := f.read(nil, command.ReadOptions{}, func(_ []byte, v command.View) ([]byte, error) {
-		now.Revision, now.Oldest = v.Revision(), v.OldestRevision()
-		return nil, nil
-	}); err != nil || at <= now.Revision || !f.x.neverIssued(at) {
+	now, err := f.x.Store.Read(f.x.Context(), command.ReadOptions{Mode: command.ReadStale}, func(command.View) error { return nil })
+	if err != nil || at <= now.Revision || !f.x.neverIssued(at) {
 		return false
 	}
 	// If the send fails, the client gets the event when it reconnects.
 	_ = f.send(feed.AppendCompacted(nil, &now, true))
 	return true
-}
-
-// sendEvents is like send, for the result of gather.
-func (f *feedRequest) sendEvents(b []byte) error {
-	if f.IsFull(b) {
-		f.x.limitUnsent()
-	}
-	defer f.Values.Reset()
-	return f.sendParts(b, &f.Values)
 }
 
 // send writes and flushes b. The client has WriteTimeout to accept it.

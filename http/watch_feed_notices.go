@@ -16,7 +16,7 @@ import (
 // heartbeatDelay is how long a heartbeat event waits for a busy feed to catch up.
 const heartbeatDelay = 100 * time.Millisecond
 
-// heartbeat appends the node's staleness in milliseconds. caughtUp is set if the feed has sent all that the node has.
+// heartbeat appends the node's staleness in milliseconds. caughtUp is set if the feed has sent all that the hub has.
 func (f *feedRequest) heartbeat(b []byte, caughtUp bool) []byte {
 	b = append(b, ":\n: staleness "...)
 	info, err := f.x.s.unguarded.Read(f.x.Context(), command.ReadOptions{Mode: command.ReadStale}, func(command.View) error { return nil })

@@ -81,7 +81,7 @@ type feedSet map[*Cursor]struct{}
 // Reader reads the state of a node.
 type Reader = command.ViewReader
 
-// Cursor is the part of a feed's state that it shares with the Hub.
+// Cursor is the part of a feed's state that this package needs.
 type Cursor struct {
 	// FullPrefix is the feed's prefix, preceded by the token's root.
 	FullPrefix string
