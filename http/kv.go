@@ -148,7 +148,7 @@ func (s *Server) getKey(x *Exchange) error {
 		if x.read.total > 0 {
 			x.SetHeader(compact.CountHeader, strconv.FormatUint(x.read.total, 10))
 		}
-		return x.streamList(func() error { return x.pageAt(x.read.revision, x.page) })
+		return x.streamList(x.pagesAt(&info, key, x.read.revision, x.page))
 	}
 	switch {
 	case !x.satisfiesIfMatch():

@@ -540,3 +540,21 @@ func TestPagedResponses_AreCutOffWhenTheTokenLosesItsKeys(t *testing.T) {
 		}
 	}
 }
+
+func TestPagedResponses_AreCutOffWhenTheNodeReplacesItsHistory(t *testing.T) {
+	for _, path := range []string{"/v1/bulk/", "/v1/kv/?recurse", "/v1/changes/page/?from=1"} {
+		withRemote(t, func(t *testing.T, r *remote) {
+			putPages(r.n, 200)
+			r.serve()
+			res := r.open(r.root, "GET", path, nil)
+			defer res.Body.Close()
+			r.n.mu.Lock()
+			r.n.info.History++
+			r.n.mu.Unlock()
+			if _, err := io.Copy(io.Discard, res.Body); err == nil {
+				t.Errorf("%s: the response looks complete", path)
+			}
+			r.expect(r.root, "GET", path, nil, 200)
+		})
+	}
+}

@@ -103,7 +103,7 @@ func (s *Server) getChanges(x *Exchange) error {
 		c.nextHeader()
 		x.historyHeader(&info)
 		if x.read.hasNextPage {
-			return x.streamList(func() error { return x.pageAt(c.at, c.page) })
+			return x.streamList(x.pagesAt(&info, prefix, c.at, c.page))
 		}
 		return x.replyList()
 	}
@@ -122,14 +122,19 @@ func (c *changeList) findEnd(v command.View) error {
 			start = command.EndOf(ch.At.Revision - 1)
 		}
 		c.count, c.at = c.count+1, ch.At.Revision
-		size += entryOverhead + len(ch.Record.Key) + len(ch.Record.Value)*4/3
+		described, err := feed.DescribeChange(v, ch)
+		for _, rec := range []*command.Record{&ch.Record, described.Prev} {
+			if rec != nil {
+				size += entryOverhead + len(rec.Key) + len(rec.Value)*4/3
+			}
+		}
 		if size >= changesBytes {
 			c.next = c.at + 1 // The rest of this revision need not be counted.
 		}
-		return c.next == 0, nil
+		return c.next == 0, err
 	})
 	fill(&c.next, reached.Revision+1)
-	c.x.read.key, c.x.read.from = c.prefix, cursor{change: start}
+	c.x.read.from = cursor{change: start}
 	return err
 }
 

@@ -49,7 +49,7 @@ func (s *Server) getBulk(x *Exchange) error {
 	e := export{x: x, mirrored: mirrored, lines: strings.Contains(headerValue(x.Request.Header, "Accept"), "application/x-ndjson")}
 	x.compact = strings.HasPrefix(headerValue(x.Request.Header, "Accept"), compact.ExportType+",")
 	x.read.key, x.read.revision = prefix, revision
-	nextPage := func() error { return x.pageAt(revision, e.page) }
+	nextPage := x.pagesAt(&info, prefix, revision, e.page)
 	if err := nextPage(); err != nil {
 		return x.FailRead(&info, err)
 	}

@@ -3,6 +3,7 @@ package http
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	nethttp "net/http"
 	"net/http/httptest"
 	"slices"
@@ -344,16 +345,15 @@ func TestGetChanges_NeverSplitsARevision(t *testing.T) {
 		t.Errorf("a limit inside the second index gave %d changes", len(cs))
 	}
 
-	big := strings.Repeat("v", 300<<10) // each revision has about 2 MB of new values
-	many(big)
+	big := strings.Repeat("v", 300<<10) // each revision is about 2 MB, or 4 MB with previous values
 	many(big)
 	many(big)
 	many(big)
 	w = ask(t, s, "GET", "/v1/changes/?from=3", nil)
-	if cs := changesOf(t, w); len(cs) != 15 || cs[14].Index != 5 {
+	if cs := changesOf(t, w); len(cs) != 10 || cs[9].Index != 4 {
 		t.Errorf("4 MiB hold %d changes", len(cs))
 	}
-	wantHeaders(t, w, "X-Holdfast-Next", "6")
+	wantHeaders(t, w, "X-Holdfast-Next", "5")
 
 	// A revision of any size is sent in pages.
 	small := newTestServer(t, n, func(c *Config) { c.MaxReply = 1 << 20 })
@@ -491,4 +491,18 @@ func TestChanges_ReportsThatAnEdgeHasReplacedItsHistory(t *testing.T) {
 	wantHeaders(t, ask(t, s, "GET", "/v1/changes/?from=8", nil), "X-Holdfast-History", "0")
 	n.info.History = 2
 	wantHeaders(t, ask(t, s, "GET", "/v1/changes/?from=8", nil), "X-Holdfast-History", "2")
+}
+
+func TestGetChanges_CountsPreviousValuesTowardItsSize(t *testing.T) {
+	n := newFakeNode()
+	const keys = 2 * changesBytes / streamPiece
+	putPages(n, keys)
+	from := n.revision + 1
+	for i := range keys {
+		n.apply(&command.Delete{Key: fmt.Sprintf("page/%04d", i)})
+	}
+	w := ask(t, newTestServer(t, n), "GET", fmt.Sprint("/v1/changes/page/?from=", from), nil)
+	if size := w.Body.Len(); size < changesBytes/2 || size > changesBytes+2*streamPiece {
+		t.Errorf("the response has %d bytes", size)
+	}
 }

@@ -88,6 +88,7 @@ func (s *Server) getSearch(x *Exchange) error {
 	if folder := folderOf(reached.rest.After, wanted.prefix, wanted.separator); folder != "" {
 		reached.rest.After = folder + "\xff" // That byte occurs in no key.
 	}
+	x.ContinueFrom(&info, wanted.prefix)
 	nextPage := func() error {
 		from := reached // a read may be evaluated twice
 		return x.pageAt(revision, func(v command.View) (err error) {

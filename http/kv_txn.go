@@ -280,6 +280,9 @@ func (t *txn) readWith(opts command.ReadOptions, w Waits) error {
 	if len(t.errors) > 0 {
 		return t.appendErrors()
 	}
+	if x.read.hasNextPage {
+		x.ContinueFrom(&info, "")
+	}
 	return t.respond(func() error { return x.pageAt(revision, t.evaluate) })
 }
 

@@ -24,6 +24,8 @@ type requestStore struct {
 	dryRun bool
 	// listing is set if the request lists keys at an edge.
 	listing *subsetListing
+	// basis is set by Exchange.ContinueFrom.
+	basis *readBasis
 }
 
 // storeChecks says who authorizes the calls of a requestStore.
@@ -87,6 +89,9 @@ func (r *requestStore) Read(ctx context.Context, o command.ReadOptions, fn func(
 		info, err = r.listing.read(ctx, r.next, o, fn)
 	default:
 		info, err = r.next.Read(ctx, o, fn)
+	}
+	if err == nil {
+		err = r.basis.check(r.x, &info)
 	}
 	return info, cmp.Or(r.checkMode(), err)
 }

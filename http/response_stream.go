@@ -26,8 +26,7 @@ func (x *Exchange) streamList(next func() error) error {
 // it calls the given function to build the following page in x.out. It holds only one page at a
 // time and proceeds at the client's pace, so slow clients cost little more than their connections.
 // If building a page fails, stream aborts the connection, which is the only way to signal that the
-// body is incomplete. It also does so if the token loses the right to keys under x.read.key, because later
-// pages would omit them.
+// body is incomplete.
 func (x *Exchange) stream(kind []string, next func() error) error {
 	if x.s.knowsCorruption() {
 		if err := x.tryPages(next); err != nil {
@@ -43,7 +42,7 @@ func (x *Exchange) stream(kind []string, next func() error) error {
 		x.Writer.WriteHeaderNow()
 		return nil
 	}
-	for who := x.Identity(); ; {
+	for {
 		x.extendWriteDeadline()
 		if x.writeParts(x.out, &x.shared) != nil {
 			return nil // the client is gone
@@ -55,11 +54,7 @@ func (x *Exchange) stream(kind []string, next func() error) error {
 		}
 		x.betweenPages()
 		x.read.from = x.read.to
-		err := next()
-		if now := x.Identity(); err == nil && now != who && now.HidesMoreThan(who.Authorizer, x.Root()+x.read.key) {
-			err = command.ErrForbidden
-		}
-		if err != nil {
+		if err := next(); err != nil {
 			x.Log().Debug("streaming response was interrupted", "path", x.Request.URL.Path, "error", err)
 			panic(nethttp.ErrAbortHandler)
 		}
@@ -81,6 +76,12 @@ func (x *Exchange) tryPages(next func() error) error {
 	}
 	x.out, x.shared, x.read.listing = first, shared, position
 	return nil
+}
+
+// pagesAt returns the function that builds each further page of a response. See ContinueFrom and pageAt.
+func (x *Exchange) pagesAt(info *command.ReadInfo, prefix string, revision uint64, page func(command.View) error) func() error {
+	x.ContinueFrom(info, prefix)
+	return func() error { return x.pageAt(revision, page) }
 }
 
 // pageAt waits for a page slot, and then calls page with a view of the state at revision.

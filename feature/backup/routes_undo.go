@@ -126,6 +126,7 @@ func (u *undoRun) begin() (err error) {
 	}
 	info, err := x.Store.Read(x.Context(), o, func(command.View) error { return nil })
 	u.req.Index, u.oldest = cmp.Or(index, info.Revision), info.Oldest
+	x.ContinueFrom(&info, u.req.Prefix)
 	return err
 }
 
