@@ -185,7 +185,7 @@ var (
 	// paramsOfRange select a part of a listing, and its order.
 	paramsOfRange = ParamSet(ParamAfter, ParamBefore, ParamReverse, ParamLimit)
 	// paramsOfSwitches are off with a value such as false. Consul's switches, such as stale, are on whatever their value is.
-	paramsOfSwitches = ParamSet(ParamCount, ParamReverse, ParamStream, ParamInit, ParamProgress, ParamStrict, ParamRenew)
+	paramsOfSwitches = ParamSet(ParamCount, ParamReverse, ParamStream, ParamInit, ParamProgress, ParamStrict)
 )
 
 // scopeParams select a part of a Consul installation. They are not of type Param, whose 64 values are scarce,
