@@ -31,6 +31,7 @@ var dropped = []string{
 	"ErrEdgeTooOld", "Edge.MayRejectSiteRoot", "Edge.Older", "EdgeReport.Older", "IgnoresACLs", "SettingProofsRequired",
 	"BytesPerHour", "ReasonUnknownMethod", "RemainsInList", "TokenNotKnownHere", "UnsupportedMethod", "UsesKeysOfSite",
 	"CopyStepBytes", "CopyStepKeys", // they have grown
+	"View.ScanAt", "View.ScanKeysAt", // only the server has views
 }
 
 // droppedFacts matches the routes, fields and flags that were removed on purpose since the last release.
