@@ -44,7 +44,7 @@ ended, so the column gives both causes if both are possible. For one key, Op in
 To read other keys as of one of the changes, pass its index to "holdfast kv get
 --rev" or "holdfast kv list --rev".`,
 		Example: `  holdfast kv history app/colour --limit 10
-  holdfast kv history app/ --since 1h`,
+  holdfast kv history app/ --since '1h ago'`,
 		Args: cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if span.Limit < 1 {

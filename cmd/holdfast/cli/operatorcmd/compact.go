@@ -45,15 +45,16 @@ needs the history, that is an effect, which --allow accepts.`,
 			result, _, err = c.Compact(ctx, revision)
 			return err
 		})
+		const remains = "; backups keep their copies"
 		switch {
 		case err != nil:
 			return err
 		case cliutil.AllSet(cmd, "dry-run"):
 			return conn.Line(cmd, struct{}{}, "dry run: changed nothing")
 		case len(result.PendingSites) > 0:
-			return conn.Line(cmd, result, "compacted the history before revision %d, except at %s, where nodes keep it until they have caught up",
+			return conn.Line(cmd, result, "compacted the history before revision %d, except at %s, where nodes keep it until they have caught up"+remains,
 				result.Oldest, cliutil.Some(result.PendingSites, 5))
 		}
-		return conn.Line(cmd, result, "compacted the history before revision %d at all sites", result.Oldest)
+		return conn.Line(cmd, result, "compacted the history before revision %d at all sites"+remains, result.Oldest)
 	})
 }
