@@ -177,16 +177,15 @@ func (l *listing) fromBackup(compacted error) (selected []command.Record, _ clie
 
 // report prints the warnings for a listing of n keys, and fails if ACLs may be the reason for an empty one.
 func (l *listing) report(meta client.Meta, n int) error {
-	return l.reads.ReportListing(l.cmd, l.conn, l.c, l.keys.Prefix, meta, n == 0 && l.isWhole())
+	return l.reads.ReportListing(l.cmd, l.conn, l.c, l.keys.Prefix, meta, n == 0 && !l.filters())
 }
 
-// isWhole reports whether no flag selects a part of the prefix.
-func (l *listing) isWhole() bool {
-	return l.keys == command.Range{Prefix: l.keys.Prefix} && l.limit == 0 && l.search.Text == ""
-}
+// filters reports whether a flag can make the listing empty although the prefix has keys.
+func (l *listing) filters() bool { return cmp.Or(l.keys.After, l.keys.Before, l.search.Text) != "" }
 
 func (l *listing) printKeys() error {
-	if l.count && l.isWhole() && l.search.Separator == "" { // The node counts these without listing them.
+	countsAll := l.count && !l.filters() && !l.keys.Reverse && l.limit == 0 && l.search.Separator == ""
+	if countsAll { // The node counts these without listing them.
 		if n, meta, err := l.c.Count(l.cmd.Context(), l.keys.Prefix, l.opts...); !l.needsBackup(err) {
 			return l.printCount(meta, int(n), err)
 		}

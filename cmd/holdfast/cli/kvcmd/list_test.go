@@ -39,3 +39,12 @@ func TestKVList_SelectsARange(t *testing.T) {
 	clitest.WantLine(t, "kv list --limit 0", 1, "--limit 0")
 	clitest.WantLine(t, "kv list --in keys", 1, "add --search")
 }
+
+func TestKVList_FailsIfACLsHideAllKeysWhateverTheLimitAndOrder(t *testing.T) {
+	clitest.StartInDirWithACLs(t, "e/1")
+	clitest.WantNoWarning(t, "kv list none/ --reverse --limit 20", "kv list e/ --after e/1")
+	t.Setenv("CONSUL_HTTP_TOKEN", "")
+	for _, flags := range []string{"", " --limit 20", " --reverse"} {
+		clitest.WantLine(t, "kv list e/"+flags, 1, "no token was given")
+	}
+}
