@@ -61,22 +61,17 @@ func (c *Client) Export(ctx context.Context, prefix string, fn func(Pair) error,
 		ended error // an error after the first call to fn, which must not cause failover
 	)
 	err = c.failover(ctx, r, func(s server) (bool, error) {
-		ctx, dog := newWatchdog(ctx, c.timeout+r.wait)
-		defer dog.stop()
-		res, sent, err := c.send(ctx, s, r, dog)
-		if err != nil {
-			return sent, dog.cause(err)
-		}
-		defer func() { _ = res.Body.Close() }()
-		meta = parseMeta(s, res.Header)
 		started, stopped := false, false
-		err = readPairs(s, res, watchedReader{res.Body, dog}, func(p Pair) error {
-			started = true
-			err := fn(p)
-			stopped = err != nil
-			return err
+		sent, err := c.receive(ctx, s, r, c.timeout+r.wait, func(res *http.Response, body io.Reader) error {
+			meta = parseMeta(s, res.Header)
+			return readPairs(s, res, body, func(p Pair) error {
+				started = true
+				err := fn(p)
+				stopped = err != nil
+				return err
+			})
 		})
-		if err = dog.cause(err); err != nil && started {
+		if err != nil && started {
 			ended = err
 			if !stopped {
 				ended = cutOffError(s, "export", err)
@@ -84,7 +79,7 @@ func (c *Client) Export(ctx context.Context, prefix string, fn func(Pair) error,
 			}
 			return true, nil
 		}
-		return true, err
+		return sent, err
 	})
 	return meta, cmp.Or(err, ended)
 }
@@ -180,6 +175,19 @@ func (w *watchdog) cause(err error) error {
 		return context.Cause(w.ctx)
 	}
 	return err
+}
+
+// receive sends r to s, and calls read with the response and its body. It fails if the server sends nothing for the
+// duration limit.
+func (c *Client) receive(ctx context.Context, s server, r request, limit time.Duration, read func(*http.Response, io.Reader) error) (sent bool, _ error) {
+	ctx, dog := newWatchdog(ctx, limit)
+	defer dog.stop()
+	res, sent, err := c.send(ctx, s, r, dog)
+	if err != nil {
+		return sent, dog.cause(err)
+	}
+	defer func() { _ = res.Body.Close() }()
+	return true, dog.cause(read(res, watchedReader{res.Body, dog}))
 }
 
 // watchedReader resets dog, if it is not nil, whenever a read returns data.

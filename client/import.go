@@ -364,25 +364,20 @@ func (m *importer) try(ctx context.Context, b *batch, acked *int, acknowledge fu
 			acknowledge(len(b.ends), 0)
 			return false, nil
 		}
-		ctx, dog := newWatchdog(ctx, m.c.timeout+m.waits.wait)
-		defer dog.stop()
-		res, sent, err := m.c.send(ctx, s, r, dog)
-		if err != nil {
-			return sent, dog.cause(err)
-		}
-		defer func() { _ = res.Body.Close() }()
-		// Journals and sites receive revisions in order, so the result of the last request covers
-		// all earlier ones.
-		m.done.Awaited = command.Awaited{}
-		err = readProgress(s, res, watchedReader{res.Body, dog}, &m.done, func(n int, index uint64) {
-			m.c.seen.note(index)
-			if 0 <= n && n < len(positions) {
-				acknowledge(positions[n], index)
-			}
+		return m.c.receive(ctx, s, r, m.c.timeout+m.waits.wait, func(res *http.Response, body io.Reader) error {
+			// Journals and sites receive revisions in order, so the result of the last request covers
+			// all earlier ones.
+			m.done.Awaited = command.Awaited{}
+			err := readProgress(s, res, body, &m.done, func(n int, index uint64) {
+				m.c.seen.note(index)
+				if 0 <= n && n < len(positions) {
+					acknowledge(positions[n], index)
+				}
+			})
+			m.delivered = m.delivered || (m.done.Await != "" && !m.done.Undelivered)
+			m.done.Undelivered = m.done.Undelivered && !m.delivered
+			return err
 		})
-		m.delivered = m.delivered || (m.done.Await != "" && !m.done.Undelivered)
-		m.done.Undelivered = m.done.Undelivered && !m.delivered
-		return true, dog.cause(err)
 	})
 }
 

@@ -3,7 +3,9 @@ package client
 import (
 	"context"
 	"encoding/json"
+	"io"
 	"math"
+	"net/http"
 )
 
 // Search describes the keys that [Client.Search] finds.
@@ -31,29 +33,11 @@ func (c *Client) Search(ctx context.Context, prefix string, search Search, opts 
 	r.query.SetNonEmpty("in", search.In)
 	r.query.SetNonEmpty("separator", search.Separator)
 	err = c.failover(ctx, r, func(s server) (bool, error) {
-		ctx, dog := newWatchdog(ctx, c.timeout+r.wait)
-		defer dog.stop()
-		res, sent, err := c.send(ctx, s, r, dog)
-		if err != nil {
-			return sent, dog.cause(err)
-		}
-		defer func() { _ = res.Body.Close() }()
-		keys, meta = nil, parseMeta(s, res.Header)
-		for lines := json.NewDecoder(watchedReader{res.Body, dog}); ; {
-			var line struct { // a match, or the progress of the search
-				Key        string
-				Done, More bool
-			}
-			switch err := lines.Decode(&line); {
-			case err != nil:
-				return true, dog.cause(unexpectedEOF(err))
-			case line.Done:
-				meta.More = line.More
-				return true, nil
-			case line.Key != "":
-				keys = append(keys, line.Key)
-			}
-		}
+		return c.receive(ctx, s, r, c.timeout+r.wait, func(res *http.Response, body io.Reader) (err error) {
+			meta = parseMeta(s, res.Header)
+			keys, meta.More, err = readMatches(body)
+			return err
+		})
 	})
 	if err == nil {
 		err = checkOrder(r, meta)
@@ -62,4 +46,22 @@ func (c *Client) Search(ctx context.Context, prefix string, search Search, opts 
 		return nil, meta, err
 	}
 	return keys, meta, nil
+}
+
+// readMatches returns the keys in the response to a search, and whether its limit has left out any.
+func readMatches(body io.Reader) (keys []string, more bool, _ error) {
+	for lines := json.NewDecoder(body); ; {
+		var line struct { // a match, or the progress of the search
+			Key        string
+			Done, More bool
+		}
+		switch err := lines.Decode(&line); {
+		case err != nil:
+			return nil, false, unexpectedEOF(err)
+		case line.Done:
+			return keys, line.More, nil
+		case line.Key != "":
+			keys = append(keys, line.Key)
+		}
+	}
 }

@@ -86,7 +86,7 @@ func (s *Server) getSearch(x *Exchange) error {
 	fill(&revision, info.Revision)
 	reached := searchProgress{rest: x.keyRange(wanted.prefix)}
 	if folder := folderOf(reached.rest.After, wanted.prefix, wanted.separator); folder != "" {
-		reached.rest.After = folder + "\xff" // That byte occurs in no key.
+		reached.rest.After = command.Range{Prefix: folder}.End()
 	}
 	x.ContinueFrom(&info, wanted.prefix)
 	nextPage := func() error {

@@ -14,6 +14,9 @@ import (
 // YesHelp is the help text of --yes on commands that use MustConfirm.
 const YesHelp = "skip the confirmation prompt"
 
+// DryRunHelp is the help text of a --dry-run flag that shows only effects.
+const DryRunHelp = "show the effects without changing anything"
+
 // MustConfirm reports whether a destructive command asks for a confirmation. Only a person at a terminal is asked:
 // in a script, the command does what it says.
 func MustConfirm(cmd *cobra.Command, yes bool) bool { return !yes && Interactive(cmd) }

@@ -92,7 +92,7 @@ func (f *copier) command(cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().BoolVar(&f.options.Overwrite, "overwrite", false, "replace target keys that have different contents")
 	cmd.Flags().BoolVar(&f.options.Atomic, "atomic", false, "fail instead of taking several steps if the prefix is large")
 	cmd.Flags().Bool("yes", false, cliutil.YesHelp)
-	cmd.Flags().Bool("dry-run", false, dryRunHelp)
+	cmd.Flags().Bool("dry-run", false, cliutil.DryRunHelp)
 	review.AddFlags(cmd)
 	return cmd
 }

@@ -112,7 +112,7 @@ KEY ("") matches every key, and also requires --all.`,
 	waits.Add(cmd)
 	cmd.Flags().BoolVar(&recurse, "recurse", false, "delete all keys that start with KEY")
 	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
-	cmd.Flags().Bool("dry-run", false, dryRunHelp)
+	cmd.Flags().Bool("dry-run", false, cliutil.DryRunHelp)
 	cmd.Flags().BoolVar(&all, "all", false, "allow --recurse with an empty KEY, which deletes every key")
 	review.AddFlags(cmd)
 	review.AcceptWith(cmd, "all", command.EffectMassDelete)

@@ -196,7 +196,7 @@ directory may have any size, but its keys are written in several revisions.
 	cmd.Flags().StringVar(&prefix, "prefix", "", "prefix to add to every key")
 	cmd.Flags().BoolVar(&allowEmpty, "allow-empty", false, "accept an input that has no records")
 	cliutil.AddFilterFlags(cmd, &filter)
-	cmd.Flags().Bool("dry-run", false, dryRunHelp)
+	cmd.Flags().Bool("dry-run", false, cliutil.DryRunHelp)
 	review.AddFlags(cmd)
 	cmd.Flags().DurationVar(&timeout, "timeout", client.DefaultImportPatience, "maximum time to retry without progress")
 	cmd.Flags().Var(&batch, "batch", "approximate maximum size of each request")

@@ -166,8 +166,6 @@ func valueOf(cmd *cobra.Command, arg string) ([]byte, error) {
 	return value, err
 }
 
-const dryRunHelp = "show the effects without changing anything"
-
 func isDryRun(cmd *cobra.Command) bool { return cliutil.AllSet(cmd, "dry-run") }
 
 // reportDryRun prints the result of --dry-run, which is the plan with --json.

@@ -29,7 +29,7 @@ needs the history, that is an effect, which --allow accepts.`,
   holdfast operator compact --rev 1200`,
 	}
 	cmd.Flags().Uint64Var(&revision, "rev", 0, "oldest revision to keep (default: the current one)")
-	cmd.Flags().Bool("dry-run", false, "show the effects without changing anything")
+	cmd.Flags().Bool("dry-run", false, cliutil.DryRunHelp)
 	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
 	review.AddFlags(cmd)
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
