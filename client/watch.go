@@ -248,7 +248,7 @@ func (w *watcher) follow(ctx context.Context, s server) error {
 		}
 
 		w.noteRightsComment(r.comment)
-		if r.name == "heartbeat" || r.name == "rights" { // The comments say the same.
+		if r.name == "heartbeat" || r.name == "rights" { // The client gets the same information from the stream's comments.
 			continue
 		}
 		if len(r.data) > 0 {
@@ -391,7 +391,7 @@ func (w *watcher) deliver(s server, r *eventReader) (ended, err error) {
 		e.ID += subsetSeparator + w.subset
 	}
 	if e.Op == OpSync && w.request.query.Has("progress") {
-		e.Time = w.last.time // that of the revision, so that the watch can join a shared stream here
+		e.Time = w.last.time // The watch needs the revision's time to join a shared stream at this event.
 	}
 	w.events++
 	w.last = markOf(&e)

@@ -43,8 +43,8 @@ type cursor struct {
 	change command.Position
 }
 
-// keyRange returns the keys under prefix that the request's parameters select. It states the order in a header, by which
-// a client can tell this node from an older one that ignores before and reverse.
+// keyRange returns the keys under prefix that the request's parameters select. It confirms before and reverse with
+// the header X-Holdfast-Order, because older nodes silently ignore those parameters.
 func (x *Exchange) keyRange(prefix string) command.Range {
 	keys := command.Range{Prefix: prefix, After: x.Query.Get(ParamAfter), Before: x.Query.Get(ParamBefore), Reverse: x.Query.Has(ParamReverse)}
 	if keys.Reverse {
@@ -156,7 +156,7 @@ func (x *Exchange) countRest(v command.View) error {
 // resulting folder is reported once.
 func (x *Exchange) eachName(v command.View, last string, fn func(name string) bool) error {
 	keys, separator := x.read.keys.Past(last), x.Query.Get(ParamSeparator)
-	// The folder that the parameter after names is not listed, although its keys sort after its name.
+	// With after=dir/, the folder dir/ is not listed again, although its keys sort after that name.
 	excluded, same := keys.After, 0
 	for jumped := true; jumped; {
 		jumped = false

@@ -12,14 +12,14 @@ func (x *Exchange) ContinueFrom(info *command.ReadInfo, prefix string) {
 	x.ownStore.basis = &readBasis{prefix: x.Root() + prefix, history: info.History, who: x.Identity()}
 }
 
-// readBasis holds what the later reads of a request must agree with.
+// readBasis records the node's history and the token's rights at the first read of a request.
 type readBasis struct {
 	prefix  string
 	history uint64
 	who     *acl.Identity // nil without ACLs
 }
 
-// check returns an error if a later read does not agree. b may be nil.
+// check returns an error if the history was replaced or the token lost rights before a later read. b may be nil.
 func (b *readBasis) check(x *Exchange, later *command.ReadInfo) error {
 	if b == nil {
 		return nil

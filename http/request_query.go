@@ -188,8 +188,8 @@ var (
 	paramsOfSwitches = ParamSet(ParamCount, ParamReverse, ParamStream, ParamInit, ParamProgress, ParamStrict)
 )
 
-// scopeParams select a part of a Consul installation. They are not of type Param, whose 64 values are scarce,
-// because only Query.checkScope reads them.
+// scopeParams select a part of a Consul installation. Only Query.checkScope reads them, so they do not use up any of
+// the 64 bits of Params.
 var scopeParams = [...]string{"datacenter", "dc", "ns", "partition"}
 
 // Query is a parsed query string. It holds the first value of each parameter that the route

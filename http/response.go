@@ -26,7 +26,7 @@ func (x *Exchange) resetReply() {
 // buffered returns the size of the buffered response body.
 func (x *Exchange) buffered() int64 { return int64(len(x.out) + x.shared.Size()) }
 
-// writeParts sends b with the values that belong into it.
+// writeParts sends b with the values that are spliced into it.
 func (x *Exchange) writeParts(b []byte, values *splice.List) error {
 	if values.Size() == 0 {
 		return x.write(b)

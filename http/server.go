@@ -51,8 +51,8 @@ type Config struct {
 	// several records of this size in memory. The default is twice MaxValue plus 64 KiB, which
 	// leaves room for base64 and the key.
 	MaxRecord int64
-	// MaxReply limits a response that is built in memory, and that to a read-only transaction, in bytes. The
-	// default is 256 MiB. Listings of keys and changes are streamed, and have no limit.
+	// MaxReply is the maximum size in bytes of a buffered response, and of the response to a read-only transaction.
+	// The default is 256 MiB. Listings of keys and changes are streamed, and have no limit.
 	MaxReply int64
 	// MaxHeaderBytes limits the request line and headers, and therefore also the escaped length of
 	// a key. The default is 64 KiB.

@@ -63,7 +63,7 @@ func TestFeed_SendsStalenessAsDataOnlyWithProgress(t *testing.T) {
 		n.mu.Lock()
 		n.info.StalenessKnown = false
 		n.mu.Unlock()
-		time.Sleep(time.Second)
+		time.Sleep(time.Second) // virtual
 		data := func(p *tap) (all string) {
 			for _, e := range p.take() {
 				all += e.name + e.data

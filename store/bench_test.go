@@ -268,8 +268,8 @@ func BenchmarkFolder(b *testing.B) {
 			{"its size", func(v *View) error { _, _, err := v.TreeSize(half); return err }},
 			{"ten records", func(v *View) error { return ten(v, v.Revision(), false) }},
 			{"the last ten records", func(v *View) error { return ten(v, v.Revision(), true) }},
-			{"ten records of the past", func(v *View) error { return ten(v, v.Revision()-1, false) }},
-			{"the last ten records of the past", func(v *View) error { return ten(v, v.Revision()-1, true) }},
+			{"ten records at an earlier revision", func(v *View) error { return ten(v, v.Revision()-1, false) }},
+			{"the last ten records at an earlier revision", func(v *View) error { return ten(v, v.Revision()-1, true) }},
 		} {
 			b.Run(fmt.Sprintf("%s of %d keys", req.name, keys), func(b *testing.B) {
 				n := 0

@@ -73,7 +73,7 @@ func (c *SitePolicyChange) NamesWrites() bool {
 func (c *SitePolicyChange) Overridden(before SitePolicies, sites SiteLabels) map[string]string {
 	changes := func(p *SitePolicy) bool { return p == nil || c.Apply(p).Describe("") != p.Describe("") }
 	switch {
-	case c == nil, IsSiteName(c.Site): // No policy takes precedence over that of one site.
+	case c == nil, IsSiteName(c.Site): // A site's own policy always takes precedence.
 		return nil
 	case valueOr(c.ReadOnly, false): // a freeze is checked even if it is repeated
 	case c.Site == "*" && valueOr(c.NoKeys, false), !changes(before.Named(c.Site)):

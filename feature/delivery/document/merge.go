@@ -21,8 +21,9 @@ type Layer struct {
 // Merge returns the layers with only those keys that are part of the merged document. It puts each layer over the earlier
 // ones by the rules of Superseded and Inherit, and ignores the empty entries that Emptied describes.
 //
-// A key also overrides an earlier one that becomes the same variable, as DB_PORT and db.port do with db/port, and takes its
-// name. With keepCase, names that differ in case are different variables. Merge returns an error if it is unclear which key is overridden.
+// A key also overrides a key of an earlier layer if both become the same environment variable. For example, DB_PORT overrides
+// db/port, and the result has the name db/port. With keepCase, names that differ in case are different variables. Merge returns
+// an error if it is unclear which key is overridden.
 func Merge(layers []Layer, keepCase bool) (_ []Layer, ambiguity error) {
 	var merged []command.Record // without their prefixes
 	owners, result := map[string]int{}, make([]Layer, len(layers))

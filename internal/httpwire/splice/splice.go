@@ -20,7 +20,7 @@ import (
 // MinSize is the size of the smallest values that are worth sharing.
 const MinSize = 16 << 10
 
-// List holds the shared values that belong into one buffer. A nil List shares nothing, and appends every value to the buffer.
+// List holds the shared values of one buffer. A nil List shares nothing, and appends every value to the buffer.
 type List struct {
 	// From is the size of the smallest value that is shared. It must be positive.
 	From int
@@ -73,7 +73,7 @@ func (l *List) add(b, value []byte, isBase64 bool, encode func(b, value []byte) 
 	return b
 }
 
-// Size returns the number of bytes that belong into the buffer.
+// Size returns the total size of the shared values.
 func (l *List) Size() int {
 	if l == nil {
 		return 0

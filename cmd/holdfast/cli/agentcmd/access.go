@@ -82,8 +82,8 @@ func (c *Config) checkEmptySafeguards(flags *pflag.FlagSet) error {
 	return nil
 }
 
-// checkMisspelledSafeguards rejects an unknown environment variable whose name resembles that of a security
-// setting. Other unknown variables may be meant for the CLI.
+// checkMisspelledSafeguards rejects an environment variable that looks like a misspelled security setting, such
+// as HOLDFAST_ACLS. Other unknown variables may be meant for the CLI.
 func checkMisspelledSafeguards(flags *pflag.FlagSet) error {
 	for _, variable := range os.Environ() {
 		variable, _, _ = strings.Cut(variable, "=")

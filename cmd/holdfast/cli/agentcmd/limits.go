@@ -70,7 +70,7 @@ func limitMemory(ctx context.Context, role command.Role, maxValue int, ceiling i
 		percent = func(n int) int { return n }
 	}
 	limit(min(goal, ceiling))
-	percent(min(percentFor(0), 100))
+	percent(min(percentFor(0), 100)) // An edge saves memory from the start. Other nodes keep Go's default until the first sample.
 	go func() {
 		defer limit(math.MaxInt64)
 		defer percent(100)

@@ -51,7 +51,7 @@ their meaning with --reverse.`,
   holdfast kv list events/ --reverse --limit 20
   holdfast kv list events/ --after events/2026-03 --before events/2026-04
 
-  # Find the keys whose name or value has a text
+  # Find the keys whose name or value contains a string
   holdfast kv list app/ --search db.example.com`,
 		Args: cliutil.Args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
@@ -86,12 +86,12 @@ their meaning with --reverse.`,
 	flags.Bool("keys", false, "print only key names (the default)")
 	flags.BoolVar(&l.count, "count", false, "print only the number of keys")
 	flags.StringVar(&l.search.Separator, "separator", "", "separator at which names are truncated and grouped, such as /")
-	flags.StringVar(&l.keys.After, "after", "", "key after which the list starts")
-	flags.StringVar(&l.keys.Before, "before", "", "key before which the list ends")
+	flags.StringVar(&l.keys.After, "after", "", "lower bound; only keys that sort after it are listed")
+	flags.StringVar(&l.keys.Before, "before", "", "upper bound; only keys that sort before it are listed")
 	flags.BoolVar(&l.keys.Reverse, "reverse", false, "list the keys in descending order")
 	flags.IntVar(&l.limit, "limit", 0, "maximum number of keys to list (default: all)")
 	flags.StringVar(&l.search.Text, "search", "", "text that a key's name or value must contain")
-	flags.StringVar(&l.search.Match, "match", "text", "how --search matches: text (any case), case or regexp")
+	flags.StringVar(&l.search.Match, "match", "text", "how --search matches: text (ignores case), case (respects it) or regexp")
 	flags.StringVar(&l.search.In, "in", "", "where --search looks: keys or values (default: both)")
 	return cmd
 }
@@ -151,7 +151,7 @@ func (l *listing) needsBackup(err error) bool {
 	return errors.Is(err, command.ErrCompacted) && l.reads.Rev > 0
 }
 
-// fromBackup makes the selection that a node would make. With a separator, a record stands for a group of keys.
+// fromBackup lists the prefix from the backup, and applies the range, order and limit. With a separator, a record stands for a group of keys.
 // Its error extends compacted, the error from history.
 func (l *listing) fromBackup(compacted error) (selected []command.Record, _ client.Meta, _ error) {
 	ctx, prefix, separator := l.cmd.Context(), l.keys.Prefix, l.search.Separator
@@ -184,8 +184,8 @@ func (l *listing) report(meta client.Meta, n int) error {
 func (l *listing) filters() bool { return cmp.Or(l.keys.After, l.keys.Before, l.search.Text) != "" }
 
 func (l *listing) printKeys() error {
-	countsAll := l.count && !l.filters() && !l.keys.Reverse && l.limit == 0 && l.search.Separator == ""
-	if countsAll { // The node counts these without listing them.
+	isPlain := l.keys == command.Range{Prefix: l.keys.Prefix} && l.limit == 0
+	if l.count && isPlain && cmp.Or(l.search.Text, l.search.Separator) == "" { // The node counts these without listing them.
 		if n, meta, err := l.c.Count(l.cmd.Context(), l.keys.Prefix, l.opts...); !l.needsBackup(err) {
 			return l.printCount(meta, int(n), err)
 		}

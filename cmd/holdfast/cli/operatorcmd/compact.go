@@ -21,8 +21,9 @@ func newCompact() *cobra.Command {
 password that was stored by mistake. Current values stay. Overwritten and
 deleted values can then be read or undone only from a backup.
 
-The command waits for sites and journals that are slightly behind. If one still
-needs the history, that is an effect, which --allow accepts.`,
+The command waits for sites and backups that are slightly behind. If one still
+lacks that history, the command changes nothing, and prints the --allow flag
+with which you can compact anyway.`,
 		Example: `  holdfast operator compact
 
   # Keep revision 1200 and all later ones

@@ -48,9 +48,10 @@ One policy applies to each site: the one with its name, or else the one with the
 most labels, then the longest pattern, then the first in alphabetical order.
 A restricted site cannot change settings, tokens, jobs or members.
 
-The command needs --allow expose if a site would hold or could change more than
-the flags name, or would keep what the change withdraws from its pattern. It
-needs --allow withdraw if edges would lose one of their prefixes.`,
+The command needs --allow expose if a site would get more access than the flags
+name. It also needs it if you withdraw access from a pattern or label, and a
+site keeps that access through another policy. It needs --allow withdraw if
+edges would lose one of their prefixes.`,
 		Example: `  holdfast sites set '*' --no-keys
   holdfast sites set east --read-only
   holdfast sites set 'shop-*' --write-prefix 'shops/{site}/'
