@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -104,5 +105,19 @@ func BenchmarkApplyTxns(b *testing.B) {
 	}
 	if err := s.Close(); err != nil {
 		b.Error(err)
+	}
+}
+
+// BenchmarkOnceWhileResultsExpire applies writes with idempotency keys, each of which deletes an earlier result.
+func BenchmarkOnceWhileResultsExpire(b *testing.B) {
+	s, err := store.OpenState(store.StateConfig{Dir: b.TempDir()})
+	if err != nil {
+		b.Fatal(err)
+	}
+	defer s.Close()
+	f := New(s, func(err error) { b.Error(err) })
+	for index := uint64(1); b.Loop(); index++ {
+		once := &command.Once{Key: fmt.Sprint(rand.Uint64()), Retention: 100 * time.Millisecond, Limit: 1 << 20, Command: putOf("k", "", index)}
+		f.Apply(entry(index, command.Stamp(index)*command.Stamp(time.Millisecond), once))
 	}
 }

@@ -83,18 +83,22 @@ func deleteExpiring(b *store.Batch, space, name string) error {
 // deleteExpired deletes up to the given number of expired items, oldest first.
 func deleteExpired(b *store.Batch, space string, most int) error {
 	queue := space + "t/"
-	var names []string
-	// Collect the names first, because the batch must not change during its own scan.
-	err := b.ScanKeys(queue, func(key string) bool {
+	var expired []string
+	// Collect the keys first, because the batch must not change during its own scan.
+	err := b.ScanQueue(queue, func(key string) bool {
 		until := binary.BigEndian.Uint64([]byte(key[len(queue):][:8]))
-		if until > now(b) || len(names) == most {
+		if until > now(b) || len(expired) == most {
 			return false
 		}
-		names = append(names, key[len(queue)+8:])
+		expired = append(expired, key)
 		return true
 	})
-	for _, name := range names {
-		if err == nil {
+	for _, key := range expired {
+		name := key[len(queue)+8:]
+		if space == store.SpaceOnce { // Nothing else refers to a result, so it need not be read.
+			b.Delete(store.KeptName(space, name))
+			b.Delete(key)
+		} else if err == nil {
 			err = deleteExpiring(b, space, name)
 		}
 	}

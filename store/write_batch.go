@@ -222,6 +222,22 @@ func (b *Batch) ScanKeys(prefix string, fn func(key string) bool) error {
 	return b.ScanRevisions(prefix, "", func(key string, _ uint64) bool { return fn(strings.Clone(key)) })
 }
 
+// ScanQueue is like ScanKeys, for a prefix whose first keys keep being deleted. It remembers where the keys began, because
+// passing over all deletes since the last flush would take each scan longer than the one before.
+func (b *Batch) ScanQueue(prefix string, fn func(key string) bool) error {
+	l, first := b.top, true
+	if l.queue != prefix {
+		l.queue, l.drained = prefix, ""
+	}
+	return b.ScanRevisions(prefix, l.drained, func(key string, _ uint64) bool {
+		key = strings.Clone(key)
+		if first {
+			l.drained, first = max(l.drained, key[:len(key)-1]), false
+		}
+		return fn(key)
+	})
+}
+
 // ScanRevisions is like View.ScanKeys. Each key is valid only until fn returns.
 func (b *Batch) ScanRevisions(prefix, after string, fn func(key string, modified uint64) bool) error {
 	if b.err != nil {

@@ -2,8 +2,13 @@ package store
 
 import (
 	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strconv"
 	"testing"
 	"time"
+
+	"github.com/holdfast-db/holdfast/internal/testutil/seed"
 )
 
 // A batch that is larger than the buffer is already in memory, and waiting for its flush would
@@ -74,5 +79,55 @@ func TestDeleteRange_EqualsSingleDeletes(t *testing.T) {
 	}
 	if heads[0] != heads[1] {
 		t.Errorf("at once  %+v\none by one %+v", heads[0], heads[1])
+	}
+}
+
+func TestScanQueue_FindsTheKeysThatAFullScanFinds(t *testing.T) {
+	s, rng := openTestState(t, StateConfig{}), rand.New(rand.NewPCG(seed.Value(), 0))
+	list := func(scan func(string, func(string) bool) error, prefix string) (keys []string) {
+		if err := scan(prefix, func(key string) bool { keys = append(keys, key); return true }); err != nil {
+			t.Fatal(err)
+		}
+		return keys
+	}
+	skipped := 0
+	change := func(b *Batch) {
+		for range 10 {
+			prefix := []string{"q/", "r/"}[rng.IntN(20)/19]
+			all := list(b.ScanKeys, prefix)
+			if b.top.queue == prefix && b.top.drained != "" {
+				skipped++
+			}
+			if queued := list(b.ScanQueue, prefix); !slices.Equal(queued, all) {
+				t.Fatalf("the queue has %q, but the keys are %q", queued, all)
+			}
+			if rng.IntN(5) < 2 && len(all) > 0 {
+				b.Delete(all[0])
+			} else {
+				setKey(t, b, prefix+strconv.Itoa(rng.IntN(200)), "")
+			}
+		}
+	}
+	for range 300 {
+		switch rng.IntN(10) {
+		case 0:
+			mustFlush(t, s)
+		case 1:
+			b := s.Begin()
+			change(b)
+			b.Discard()
+		case 2: // as when a quota rejects a command
+			inOneEntry(t, s, func(b *Batch) {
+				b.quotas.enforcing = true
+				change(b)
+				b.top.truncate(b.closed, b.quotas.replaced)
+				b.seen, b.meta.Keys, b.meta.DataBytes = lookup{}, b.base.meta.Keys, b.base.meta.DataBytes
+			})
+		default:
+			inOneEntry(t, s, change)
+		}
+	}
+	if skipped == 0 {
+		t.Error("no scan has skipped the deleted keys")
 	}
 }

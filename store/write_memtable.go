@@ -3,6 +3,7 @@ package store
 import (
 	"slices"
 	"sort"
+	"strings"
 	"time"
 
 	"github.com/tidwall/btree"
@@ -25,6 +26,8 @@ type memtable struct {
 	large   int64
 	members bool      // a member changed in this memtable
 	since   time.Time // when the first batch was published into it
+	// No key that begins with queue and is at most drained exists in the state that has this memtable on top. See Batch.ScanQueue.
+	queue, drained string
 }
 
 // treeDegree trades the cost of copying nodes in each batch against the depth of the tree. Small
@@ -50,6 +53,7 @@ func (l *memtable) add(c *schema.Change) (replaced *schema.Change) {
 	switch c.Table {
 	case schema.TableKV:
 		replaced, _ = l.keys.Set(c.Rec.Key, c)
+		l.undrain(c.Rec.Key)
 	case schema.TableMember:
 		l.members = true
 	}
@@ -60,6 +64,7 @@ func (l *memtable) add(c *schema.Change) (replaced *schema.Change) {
 // holds the results of add for them. Their bytes still count, because the arena may keep them.
 func (l *memtable) truncate(n int, replaced []*schema.Change) {
 	for i, c := range slices.Backward(l.history[n:]) {
+		l.undrain(c.Rec.Key)
 		if previous := replaced[i]; previous != nil {
 			l.keys.Set(previous.Rec.Key, previous)
 		} else {
@@ -68,6 +73,13 @@ func (l *memtable) truncate(n int, replaced []*schema.Change) {
 	}
 	clear(l.history[n:])
 	l.history = l.history[:n]
+}
+
+// undrain follows a change after which key may exist.
+func (l *memtable) undrain(key string) {
+	if key <= l.drained && strings.HasPrefix(key, l.queue) {
+		l.drained = ""
+	}
 }
 
 // get returns the key's last change within the memtable.
