@@ -156,6 +156,28 @@ func TestDiskMonitor_ReplacesLeaderWhoseDiskHangs(t *testing.T) {
 	})
 }
 
+// The node cannot learn the outcome. Only a client with an idempotency key can ask another node.
+func TestPropose_ReturnsARepeatableWriteEarlyIfTheDiskHangs(t *testing.T) {
+	put := &command.Put{Key: "k"}
+	for name, c := range map[string]command.Command{"plain": put, "once": &command.Once{Key: "a", Retention: time.Minute, Limit: 1 << 20, Command: put}} {
+		t.Run(name, func(t *testing.T) {
+			simulated(t, func(t *testing.T) {
+				cluster, disks := onFakeDisks(t)
+				leader := cluster.leader()
+				cluster.reported(leader, command.DiskOK)
+				disks[leader].work()
+				time.AfterFunc(100*time.Millisecond, func() { disks[leader].is(nodestatus.Disk{State: command.DiskStalled, Stalled: 2 * time.Second}) })
+				began := time.Now()
+				_, err := leader.n.Load().Propose(t.Context(), c)
+				if took := time.Since(began); !errors.Is(err, command.ErrOutcomeUnknown) || (took < time.Second) != (name == "once") {
+					t.Errorf("%v after %v", err, took)
+				}
+				disks[leader].answer()
+			})
+		})
+	}
+}
+
 // A follower whose disk hangs is not given leadership, and is not reported as healthy.
 func TestStepDown_SkipsVoterWhoseDiskHangs(t *testing.T) {
 	simulated(t, func(t *testing.T) {

@@ -54,6 +54,6 @@ func (l *Layer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	l.Writes = Proposer{
 		Env: e, state: p.State, transport: p.Transport, group: l.Group, PendingWrites: pending.NewTracker(),
 		cluster: &l.Cluster, router: &l.Router, pauser: &l.Pauser, reads: &l.Reads, authorizer: &l.Authorizer,
-		tracer: &l.Tracer, gate: &l.Gate, availability: &l.Availability, journals: &l.Journals,
+		tracer: &l.Tracer, gate: &l.Gate, availability: &l.Availability, journals: &l.Journals, disk: &l.DiskStatus,
 	}
 }

@@ -39,6 +39,7 @@ type Proposer struct {
 	gate          *WriteGate
 	availability  *core.Availability
 	journals      *storage.JournalTracker
+	disk          *core.DiskStatus
 
 	deadlines deadline.Source
 	// missed is the index of the last entry for which AwaitWrite timed out. Until the node has applied that entry,
@@ -124,7 +125,7 @@ func (pr *Proposer) Propose(ctx context.Context, c command.Command) (command.Res
 		if leader != pr.ID && ctx.Err() == nil {
 			lost = &core.LostWrite{Leader: leader, Term: w.Term, Bytes: len(w.Encoded)}
 		}
-		if res, err = pr.resolveOutcome(ctx, tracked, leader, err); errors.Is(err, command.ErrNotLeader) {
+		if res, err = pr.resolveOutcome(ctx, tracked, w.Once != "", leader, err); errors.Is(err, command.ErrNotLeader) {
 			// The write will never be applied under this ID. The retry needs a new ID, because the
 			// leader may have fenced off this one.
 			pr.PendingWrites.End(tracked)

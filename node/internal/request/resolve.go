@@ -16,7 +16,10 @@ import (
 // It returns the result if the write was applied, and command.ErrNotLeader if it never will be. If
 // the outcome cannot be determined before ctx is done, it returns the error passed as why, which is
 // the command.ErrOutcomeUnknown of the original attempt.
-func (pr *Proposer) resolveOutcome(ctx context.Context, w *pending.Write, leader string, why error) (command.Result, error) {
+//
+// This node learns nothing while its disk hangs. A write with an idempotency key does not wait for that to end, because its
+// client can ask another node.
+func (pr *Proposer) resolveOutcome(ctx context.Context, w *pending.Write, hasKey bool, leader string, why error) (command.Result, error) {
 	// The timer keeps running when an entry is applied. Otherwise a constant stream of other writes
 	// would postpone the request to the leader forever.
 	backoff := retry.Backoff{Min: core.RetryInterval, Max: maxAskPause}
@@ -32,7 +35,7 @@ func (pr *Proposer) resolveOutcome(ctx context.Context, w *pending.Write, leader
 		case pending.Unknown:
 			return command.Result{}, why
 		}
-		if pr.Failure() != nil {
+		if pr.Failure() != nil || (hasKey && pr.disk.RaftStuck() != nil) {
 			return command.Result{}, why // this node no longer applies entries
 		}
 		select {
