@@ -68,7 +68,8 @@ func (c *Cluster) Launch(n *Node) error {
 	}
 	fmt.Fprintf(log, "--- start: %s\n", strings.Join(n.Args, " "))
 	program, args := cmp.Or(n.Bin, c.Bin), n.Args
-	if n.ended == nil && n.Role == command.RoleVoter && !lacksStrictFlag(program) {
+	isVoter := n.Role == command.RoleVoter && slices.Contains(args, "agent") // and not a member of etcd
+	if n.ended == nil && isVoter && !lacksStrictFlag(program) {
 		args = append(slices.Clip(args), "--strict=false") // saves the wait for an earlier cluster, at the first start only
 	}
 	if c.Lab != nil {
