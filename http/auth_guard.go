@@ -1,6 +1,7 @@
 package http
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -158,13 +159,18 @@ func (x *Exchange) Secret() string {
 
 // presentedSecret returns the secret as it is in the request's headers or query, where a site may follow it.
 func (x *Exchange) presentedSecret() string {
-	if token := headerValue(x.Request.Header, "X-Consul-Token"); token != "" {
+	return cmp.Or(SecretInHeader(x.Request.Header), x.Query.Get(ParamToken))
+}
+
+// SecretInHeader returns the secret that a request's header presents, or "".
+func SecretInHeader(h nethttp.Header) string {
+	if token := headerValue(h, "X-Consul-Token"); token != "" {
 		return token
 	}
-	if kind, token, ok := strings.Cut(headerValue(x.Request.Header, "Authorization"), " "); ok && strings.EqualFold(kind, "bearer") {
+	if kind, token, ok := strings.Cut(headerValue(h, "Authorization"), " "); ok && strings.EqualFold(kind, "bearer") {
 		return strings.TrimSpace(token)
 	}
-	return x.Query.Get(ParamToken)
+	return ""
 }
 
 // current reports whether the identity in tok.admitted is still valid. That is the case if its token

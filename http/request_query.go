@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/holdfast-db/holdfast/internal/httpwire/relay"
 )
 
 // Param identifies a query parameter.
@@ -258,20 +260,12 @@ func (q *Query) parse(method, raw string, allowed Params) error {
 		q.values[p] = value
 		// Unlike in Consul, recurse=false does not delete more than was asked.
 		isSwitch := paramsOfSwitches.has(p) || (p == ParamRecurse && method == nethttp.MethodDelete)
-		if isSwitch && meansFalse(value) {
+		if isSwitch && relay.MeansFalse(value) {
 			off |= 1 << p
 		}
 	}
 	q.given &^= off
 	return nil
-}
-
-func meansFalse(value string) bool {
-	switch strings.ToLower(value) {
-	case "false", "f", "0", "no", "off":
-		return true
-	}
-	return false
 }
 
 func unescape(s string) (string, error) {

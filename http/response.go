@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/http/fastconn"
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
 	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
+	"github.com/holdfast-db/holdfast/internal/httpwire/relay"
 	"github.com/holdfast-db/holdfast/internal/httpwire/splice"
 	"github.com/holdfast-db/holdfast/internal/util/tcpopt"
 )
@@ -232,18 +233,15 @@ func (x *Exchange) fail(err error) {
 	}
 	x.resetReply()
 	x.indenter = nil
-	if wantsJSON(x.Request.Header) {
+	if relay.WantsJSON(x.Request.Header) {
+		if p.HintInText && x.ifStranded != "" {
+			x.SetHeader(relay.HeaderHintInText, "true")
+		}
 		x.out = appendProblem(x.out, p, false)
 		_ = x.reply(p.Status, kindJSON)
 		return
 	}
-	x.out = append(x.out, p.Text...)
-	if p.HintInText {
-		x.out = append(x.out, " ("+p.Hint+")"...)
-	}
-	if p.result != nil {
-		x.out = append(append(x.out, "; its result is "...), p.result...)
-	}
+	x.out = relay.AppendText(x.out, p.Text, p.Hint, p.HintInText, p.result)
 	x.SetHeader("X-Content-Type-Options", "nosniff")
 	_ = x.reply(p.Status, kindText)
 }

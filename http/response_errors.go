@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	nethttp "net/http"
-	"slices"
-	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/guard"
@@ -266,12 +264,6 @@ func explain(err error) (p *Problem, known bool) {
 		}, true
 	}
 	return errInternal, false
-}
-
-// wantsJSON reports whether the Accept header names application/json. Such a client gets errors as
-// JSON.
-func wantsJSON(h nethttp.Header) bool {
-	return slices.ContainsFunc(h["Accept"], func(v string) bool { return strings.Contains(v, "application/json") })
 }
 
 // appendProblem appends the JSON form of p. withStatus adds the status, for an error inside a

@@ -95,7 +95,7 @@ The CLI prints the code of an error only with ~--json~. It uses the codes of the
 | ~failed~ | CLI | The failure has no other code; read the message. | **maybe** |
 | ~interrupted~ | CLI | The command was interrupted, for example with Ctrl-C. | **maybe** |
 | ~invalid_key~ | Go client, CLI | The key begins with a slash. | no |
-| ~unreachable~ | CLI | No node could be reached. | no |
+| ~unreachable~ | CLI, [proxy](api/proxy.md#errors) | No node could be reached. | no |
 
 If a write was sent and its response was lost, both report ~outcome_unknown~. The exceptions for
 [operations with several steps](#did-my-write-happen) apply to these codes too.

@@ -25,6 +25,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/fair"
 	"github.com/holdfast-db/holdfast/internal/httpwire/heartbeat"
+	"github.com/holdfast-db/holdfast/internal/httpwire/relay"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
@@ -224,7 +225,7 @@ type Server struct {
 	// nodeName returns the name of this node without the cost of its whole status.
 	nodeName func() string
 	// toNetHTTP passes to net/http the connections that fast hands off.
-	toNetHTTP handoff
+	toNetHTTP fastconn.Handoff
 	// handoffEnded is closed when net/http has stopped accepting from toNetHTTP.
 	handoffEnded chan struct{}
 	listener     atomic.Pointer[net.Listener] // set by Serve
@@ -258,7 +259,7 @@ func New(cfg Config, n Node) *Server {
 	s.requests, s.abandon = context.WithCancel(context.Background())
 	s.connections, s.disconnect = context.WithCancel(context.Background())
 	s.barriers.timeout, s.cancelGrace = barrierTimeout, cancelGrace
-	s.toNetHTTP, s.handoffEnded = newHandoff(), make(chan struct{})
+	s.toNetHTTP, s.handoffEnded = fastconn.NewHandoff(), make(chan struct{})
 	s.feeds, s.pageSlots, s.responseMemory = feed.NewHub(s.stopping, n), newPageSlots(), fair.NewSemaphore(maxResponseMemory, 0)
 	s.copies = fair.NewSemaphore(maxCopies, maxCopies)
 	s.nodeName = sync.OnceValue(func() string { return n.Status().Name })
@@ -358,15 +359,11 @@ func (s *Server) fastConfig(handlers map[string]fastconn.Handler) fastconn.Confi
 			if s.cfg.HTTP2 && bytes.HasPrefix(read, []byte(http2Preface)) {
 				c = batchconn.New(c, s.cfg.WriteTimeout)
 			}
-			select {
-			case s.toNetHTTP.conns <- &unreadConn{Conn: c, unread: read}:
-			case <-s.toNetHTTP.over.Done():
-				_ = c.Close()
-			}
+			s.toNetHTTP.Pass(c, read)
 		},
 		Log: s.log,
 	}
-	cfg.Fields = append(cfg.Fields, heartbeat.HeaderIfStranded, heartbeat.HeaderInterim)
+	cfg.Fields = append(cfg.Fields, heartbeat.HeaderIfStranded, heartbeat.HeaderInterim, relay.HeaderRetention)
 	if s.cfg.Tracer != nil {
 		cfg.Fields = append(cfg.Fields, "Traceparent", "Tracestate")
 	}
@@ -447,7 +444,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	_ = s.fast.Shutdown(s.connections) // fails only after ctx has ended
 	multiplexed := make(chan struct{})
 	go func() { s.multiplexed.Wait(); close(multiplexed) }()
-	s.toNetHTTP.end()
+	s.toNetHTTP.End()
 	if s.listener.Load() != nil {
 		<-s.handoffEnded
 	}

@@ -7,7 +7,6 @@ import (
 	"net"
 	nethttp "net/http"
 	"net/netip"
-	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -322,10 +321,7 @@ func (x *Exchange) checkAccess() *Problem {
 			}
 		}
 	}
-	if p := x.checkHost(access); p != nil {
-		return p
-	}
-	return x.checkOrigin(access)
+	return x.checkSource(access)
 }
 
 // checkAddress rejects a client whose address is not in an allowed range.
@@ -344,41 +340,4 @@ func (x *Exchange) checkAddress(access *Access) *Problem {
 		Text:   fmt.Sprintf("%s is not allowed to use this node", address),
 		Hint:   "add the address to the node's --allow-clients",
 	}
-}
-
-// checkOrigin rejects writes from web pages other than this node's web UI. Any page can make a
-// browser send requests to the hosts that its user can reach, but the browser names the page in the
-// Origin header. The page must have the same origin as the API. To prevent DNS rebinding, its host
-// must also be an IP address or a known name of this node.
-func (x *Exchange) checkOrigin(access *Access) *Problem {
-	origin := x.Request.Header["Origin"]
-	if len(origin) == 0 || x.Request.Method == nethttp.MethodGet || x.Request.Method == nethttp.MethodOptions {
-		return nil
-	}
-	page, err := url.Parse(origin[0])
-	if err != nil || page.Host == "" || !access.sameOrigin(x.Request, strings.ToLower(page.Host)) {
-		return Forbidden(fmt.Sprintf("cross-origin writes from %s are not allowed", origin[0]),
-			"use the node's own web UI; a reverse proxy must serve it over HTTPS, or pass the Host header unchanged (in nginx: proxy_set_header Host $http_host)")
-	}
-	if !access.knows(page.Hostname()) {
-		return errUnknownHost(page.Hostname())
-	}
-	return nil
-}
-
-// sameOrigin reports whether the browser sent r to page, which is the host and port in its Origin
-// header. The Host header alone cannot tell, because a proxy may have rewritten it.
-func (access *Access) sameOrigin(r *nethttp.Request, page string) bool {
-	host := strings.ToLower(r.Host)
-	if host == page {
-		return true
-	}
-	// Pages cannot set this header, but browsers omit it over plain HTTP.
-	if site := r.Header.Get("Sec-Fetch-Site"); site != "" {
-		return site == "same-origin"
-	}
-	// A configured name stands only for its default port, because others may serve other applications.
-	peer, _ := access.addressOf(r.RemoteAddr)
-	toOtherPort := strings.HasPrefix(host, page+":")
-	return within(access.Proxies, peer) && slices.Contains(access.Names, page) && !toOtherPort
 }

@@ -1,6 +1,7 @@
 package http
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	nethttp "net/http"
@@ -12,21 +13,27 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// checkHost prevents DNS rebinding, in which a web page's own name comes to resolve to this node, so that the browser lets
-// the page read the responses. A node that serves keys without a token therefore responds only to its own names.
-//
-// On a network address, programs may use any name, because they could just as well use the address. Over TLS, the browser
-// has already checked the name against the certificate.
-func (x *Exchange) checkHost(access *Access) *Problem {
+// CheckSource returns the reason, or nil, for which a request may come from a web page that must not use this address.
+// onLoopback says that the client has connected to a loopback address.
+func (access *Access) CheckSource(r *nethttp.Request, onLoopback bool) *Problem {
+	return cmp.Or(access.checkHost(r, onLoopback), access.checkOrigin(r))
+}
+
+// checkSource is CheckSource for a node. That accepts any name if it serves no keys without a token, and over TLS, where the
+// browser has already checked the name against the certificate.
+func (x *Exchange) checkSource(access *Access) *Problem {
 	r := x.Request
-	if r.Host == "" || x.s.ACLMode() == command.ACLDeny {
-		return nil
+	if x.s.ACLMode() == command.ACLDeny || r.Context().Value(tlsConnKey{}) != nil {
+		return access.checkOrigin(r)
 	}
+	return access.CheckSource(r, arrivedOnLoopback(r))
+}
+
+// checkHost prevents DNS rebinding, in which a web page's own name comes to resolve to this host, so that the browser lets
+// the page read the responses. On a network address, programs may use any name, because they could just as well use the address.
+func (access *Access) checkHost(r *nethttp.Request, onLoopback bool) *Problem {
 	host := (&url.URL{Host: r.Host}).Hostname()
-	if access.knows(host) || r.Context().Value(tlsConnKey{}) != nil {
-		return nil
-	}
-	if !arrivedOnLoopback(r) && !isFromBrowser(r) {
+	if r.Host == "" || access.knows(host) || (!onLoopback && !isFromBrowser(r)) {
 		return nil
 	}
 	return errUnknownHost(host)
@@ -68,4 +75,41 @@ func isFromBrowser(r *nethttp.Request) bool {
 		return false // fetch in Node.js; a browser sends both or neither, and a page can set neither
 	}
 	return has("Accept-Language") || has("Origin") || has("Referer") || has("Sec-Fetch-Site")
+}
+
+// checkOrigin rejects writes from web pages other than this node's web UI. Any page can make a
+// browser send requests to the hosts that its user can reach, but the browser names the page in the
+// Origin header. The page must have the same origin as the API. To prevent DNS rebinding, its host
+// must also be an IP address or a known name of this node.
+func (access *Access) checkOrigin(r *nethttp.Request) *Problem {
+	origin := r.Header["Origin"]
+	if len(origin) == 0 || r.Method == nethttp.MethodGet || r.Method == nethttp.MethodOptions {
+		return nil
+	}
+	page, err := url.Parse(origin[0])
+	if err != nil || page.Host == "" || !access.sameOrigin(r, strings.ToLower(page.Host)) {
+		return Forbidden(fmt.Sprintf("cross-origin writes from %s are not allowed", origin[0]),
+			"use the node's own web UI; a reverse proxy must serve it over HTTPS, or pass the Host header unchanged (in nginx: proxy_set_header Host $http_host)")
+	}
+	if !access.knows(page.Hostname()) {
+		return errUnknownHost(page.Hostname())
+	}
+	return nil
+}
+
+// sameOrigin reports whether the browser sent r to page, which is the host and port in its Origin
+// header. The Host header alone cannot tell, because a proxy may have rewritten it.
+func (access *Access) sameOrigin(r *nethttp.Request, page string) bool {
+	host := strings.ToLower(r.Host)
+	if host == page {
+		return true
+	}
+	// Pages cannot set this header, but browsers omit it over plain HTTP.
+	if site := r.Header.Get("Sec-Fetch-Site"); site != "" {
+		return site == "same-origin"
+	}
+	// A configured name stands only for its default port, because others may serve other applications.
+	peer, _ := access.addressOf(r.RemoteAddr)
+	toOtherPort := strings.HasPrefix(host, page+":")
+	return within(access.Proxies, peer) && slices.Contains(access.Names, page) && !toOtherPort
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http/fastconn"
 	"github.com/holdfast-db/holdfast/internal/condition"
 	"github.com/holdfast-db/holdfast/internal/nodestatus"
 )
@@ -26,14 +27,14 @@ type StandIn struct {
 	disk   nodestatus.Disk // guarded by mu
 	why    string          // guarded by mu; "" until a reason is set
 	server *nethttp.Server
-	conns  handoff // delivers connections to the stand-in, and later to the node
+	conns  fastconn.Handoff // delivers connections to the stand-in, and later to the node
 	closed context.Context
 	close  context.CancelFunc
 }
 
 // NewStandIn returns a StandIn for a node that will serve on l.
 func NewStandIn(l net.Listener) *StandIn {
-	s := &StandIn{Listener: l, conns: newHandoff()}
+	s := &StandIn{Listener: l, conns: fastconn.NewHandoff()}
 	s.closed, s.close = context.WithCancel(context.Background())
 	return s
 }
@@ -41,7 +42,7 @@ func NewStandIn(l net.Listener) *StandIn {
 // Close implements net.Listener.
 func (s *StandIn) Close() error {
 	s.close()
-	s.conns.end()
+	s.conns.End()
 	return s.Listener.Close()
 }
 
@@ -74,7 +75,7 @@ func (s *StandIn) accept() {
 			return
 		}
 		select {
-		case s.conns.conns <- conn:
+		case s.conns.Conns <- conn:
 		case <-s.closed.Done():
 			_ = conn.Close()
 			return
@@ -90,7 +91,7 @@ func (s *StandIn) Release() net.Listener {
 	if s.server == nil {
 		return s.Listener
 	}
-	s.conns.end()
+	s.conns.End()
 	return nodeListener{s}
 }
 
@@ -99,7 +100,7 @@ type nodeListener struct{ *StandIn }
 
 func (l nodeListener) Accept() (net.Conn, error) {
 	select {
-	case conn := <-l.conns.conns:
+	case conn := <-l.conns.Conns:
 		return conn, nil
 	case <-l.closed.Done():
 		return nil, net.ErrClosed

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/acl"
+	"github.com/holdfast-db/holdfast/internal/httpwire/relay"
 )
 
 // idempotent wraps c in a command that is applied at most once for the request's idempotency key.
@@ -32,6 +33,9 @@ func (x *Exchange) idempotent(c command.Command) (command.Command, error) {
 		return nil, err
 	}
 	once := &command.Once{Key: key, Retention: x.s.cfg.OnceRetention, Limit: uint64(x.s.cfg.OnceBytes), Command: c}
+	if headerValue(x.Request.Header, relay.HeaderRetention) == relay.Brief {
+		once.Retention = relay.BriefRetention
+	}
 	if x.user.Administrator {
 		once.Limit += once.Limit / 8 // even many tokens together cannot lock out an operator
 	}

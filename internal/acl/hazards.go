@@ -15,7 +15,7 @@ import (
 // records in v that it cannot read, so that they can still be replaced.
 func (r *Resolver) Review(v command.View, c *command.SettingsChange) []string {
 	w := review{resolver: r, before: v, after: changedRecords{v, c.Changes}}
-	anonymous := Hash(anonymousSecret)
+	anonymous := Hash(AnonymousSecret)
 	if managesACLs(w.grantsOf(w.after, anonymous)) && !managesACLs(w.grantsOf(v, anonymous)) {
 		w.warn(`the anonymous token gets acl = "write", so a client without a token can create tokens and read every key`)
 	}
@@ -258,7 +258,7 @@ func (w *review) checkAllHolders(setting string) {
 			}
 		}
 	}
-	before, after := w.grantsOf(w.before, Hash(anonymousSecret)), w.grantsOf(w.after, Hash(anonymousSecret))
+	before, after := w.grantsOf(w.before, Hash(AnonymousSecret)), w.grantsOf(w.after, Hash(AnonymousSecret))
 	for _, id := range slices.Sorted(maps.Keys(after)) {
 		if r, access := firstGain(after[id], w.authorizer(before), w.authorizer(after)); r != nil && r.Resource == Key {
 			w.warn("clients without a token gain %v access, because the anonymous token gets the rule %v", access, r)
@@ -377,7 +377,7 @@ func (w *review) boundBy(b *BindingRule) grants {
 // AnonymousManages reports whether a client without a token may manage ACLs.
 func AnonymousManages(v command.View) bool {
 	w := review{resolver: &Resolver{}, before: v}
-	return managesACLs(w.grantsOf(v, Hash(anonymousSecret)))
+	return managesACLs(w.grantsOf(v, Hash(AnonymousSecret)))
 }
 
 // firstKey returns the first key under prefix that follows after, or "" if there is none or it cannot be read.

@@ -61,7 +61,7 @@ type override struct {
 // Records asks the leader for it. That includes a deleted token, which a restore may have brought back.
 func (o *Overrides) Records(m Member, v command.View, hash string) (Records, error) {
 	records := overlay{o, v}
-	if hash == "" || hash == Hash(anonymousSecret) || !fetchesTokens(m) || records.has(spaceTokens+hash) {
+	if hash == "" || hash == Hash(AnonymousSecret) || !fetchesTokens(m) || records.has(spaceTokens+hash) {
 		return records, nil
 	}
 	// The result serves all requests, so it must not depend on one request's context.

@@ -21,7 +21,7 @@ func isOverridable(name string) bool {
 }
 
 // anonymousSetting names the setting of the anonymous token, which exists only once that token has been changed.
-var anonymousSetting = spaceTokens + Hash(anonymousSecret)
+var anonymousSetting = spaceTokens + Hash(AnonymousSecret)
 
 // isFetchedOnUse reports whether a member that lacks the setting asks for it when a request needs it.
 func isFetchedOnUse(name string) bool {

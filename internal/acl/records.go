@@ -48,7 +48,7 @@ const (
 	ReadOnlyPolicy   = "00000000-0000-0000-0000-000000000002"
 	// Anonymous is the accessor ID of the token that applies to requests without a token.
 	Anonymous       = "00000000-0000-0000-0000-000000000002"
-	anonymousSecret = "anonymous"
+	AnonymousSecret = "anonymous"
 )
 
 var builtin = []*Policy{
@@ -194,7 +194,7 @@ func each[T any](r Records, space string, at func(*T) *Revisions, fn func(name s
 func TokenBySecret(r Records, hash string) (*Token, error) {
 	t := &Token{Secret: hash}
 	err := load(r, spaceTokens+hash, t, &t.Revisions)
-	if errors.Is(err, ErrNotFound) && hash == Hash(anonymousSecret) {
+	if errors.Is(err, ErrNotFound) && hash == Hash(AnonymousSecret) {
 		return &Token{Secret: hash, Accessor: Anonymous, Description: "Anonymous Token"}, nil
 	}
 	if err != nil {
@@ -206,7 +206,7 @@ func TokenBySecret(r Records, hash string) (*Token, error) {
 // TokenByAccessor returns the token with the given accessor ID, or ErrNotFound.
 func TokenByAccessor(r Records, accessor string) (*Token, error) {
 	if accessor == Anonymous {
-		return TokenBySecret(r, Hash(anonymousSecret))
+		return TokenBySecret(r, Hash(AnonymousSecret))
 	}
 	hash, err := lookup(r, spaceAccessors+accessor)
 	if err != nil {

@@ -111,7 +111,7 @@ func (r *Resolver) Resolve(ctx context.Context, secret string, certified []strin
 			return id, err
 		}
 	}
-	secret = cmp.Or(secret, anonymousSecret)
+	secret = cmp.Or(secret, AnonymousSecret)
 	sum := sha256.Sum256(append(make([]byte, 0, 64), secret...)) // avoids a heap allocation
 	known := r.currentCache()
 	id := known.get(func() *Identity { return known.bySecret[sum] })

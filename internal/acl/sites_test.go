@@ -117,7 +117,7 @@ func TestPutToken_OutdatesSettingsOnlyIfACachedIdentityMayChange(t *testing.T) {
 		outdates bool
 	}{
 		"a login":             {Token{Secret: Hash("s"), Accessor: "a", AuthMethod: "k8s", Expires: time.Now()}, false},
-		"the anonymous token": {Token{Secret: Hash(anonymousSecret), Accessor: Anonymous}, true},
+		"the anonymous token": {Token{Secret: Hash(AnonymousSecret), Accessor: Anonymous}, true},
 		"a certificate":       {Token{Secret: Hash("s"), Accessor: "a", Certificates: []string{"web"}}, true},
 	} {
 		changes := PutToken(nil, &test.Token).Changes

@@ -61,7 +61,7 @@ func (h *Host) listen(address string) (net.Listener, error) {
 		return h.Listen(address)
 	}
 	if path, ok := strings.CutPrefix(address, "unix://"); ok {
-		return listenUnix(path)
+		return netdial.ListenUnix(path)
 	}
 	return net.Listen("tcp", address)
 }

@@ -1,4 +1,4 @@
-package http
+package fastconn
 
 import (
 	"context"
@@ -36,33 +36,50 @@ func (c *unreadConn) CloseWrite() error {
 	return nil
 }
 
-// handoff is a net.Listener for connections that were accepted elsewhere. Accept receives them from
-// the channel conns, and fails once the end function has been called.
-type handoff struct {
-	conns chan net.Conn
+// Handoff is the net.Listener from which net/http gets the connections that a Server hands off.
+type Handoff struct {
+	// Conns delivers connections to Accept.
+	Conns chan net.Conn
 	over  context.Context
 	end   context.CancelFunc
 }
 
-func newHandoff() handoff {
-	h := handoff{conns: make(chan net.Conn)}
+// NewHandoff returns an open Handoff.
+func NewHandoff() Handoff {
+	h := Handoff{Conns: make(chan net.Conn)}
 	h.over, h.end = context.WithCancel(context.Background())
 	return h
 }
 
-func (h handoff) Accept() (net.Conn, error) {
+// Pass can serve as Config.HandOff. It closes the connection if End has been called.
+func (h Handoff) Pass(c net.Conn, read []byte) {
+	select {
+	case h.Conns <- &unreadConn{Conn: c, unread: read}:
+	case <-h.over.Done():
+		_ = c.Close()
+	}
+}
+
+// End makes Accept fail.
+func (h Handoff) End() { h.end() }
+
+// Accept implements net.Listener.
+func (h Handoff) Accept() (net.Conn, error) {
 	// Check for closing before the select, so that a closed listener never takes a pending
 	// connection away from the next receiver.
 	if h.over.Err() != nil {
 		return nil, net.ErrClosed
 	}
 	select {
-	case c := <-h.conns:
+	case c := <-h.Conns:
 		return c, nil
 	case <-h.over.Done():
 		return nil, net.ErrClosed
 	}
 }
 
-func (h handoff) Close() error   { return nil }
-func (h handoff) Addr() net.Addr { return &net.TCPAddr{} }
+// Close does nothing, because connections may be handed off while net/http stops.
+func (h Handoff) Close() error { return nil }
+
+// Addr implements net.Listener.
+func (h Handoff) Addr() net.Addr { return &net.TCPAddr{} }
