@@ -2,7 +2,9 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"iter"
+	"slices"
 	"strings"
 	"time"
 
@@ -20,6 +22,7 @@ type recordTree = btree.Map[string, *command.Record]
 // between callers, and must not be modified.
 type CacheView struct {
 	records  *recordTree
+	log      keyLog
 	revision uint64
 	// freshAsOf is a time before which all acknowledged writes are included, or zero if no such time
 	// is known.
@@ -70,6 +73,55 @@ func (v *CacheView) Age() (age time.Duration, known bool) {
 // is the form of [Cache.Wait] for a select statement. [Cache.Close] does not close the channel.
 func (v *CacheView) Changed() <-chan struct{} { return v.changed }
 
+// Since yields each key that differs from an earlier view of the same cache, in byte order, with its record, or nil if
+// it has been deleted. The cost depends on the number of changes, unless the cache has been reloaded. If earlier is nil,
+// Since yields all keys. The records must not be modified.
+func (v *CacheView) Since(earlier *CacheView) iter.Seq2[string, *command.Record] {
+	earlier = cmp.Or(earlier, &CacheView{records: new(recordTree)})
+	keys, known := v.log.since(earlier.log)
+	if !known {
+		keys = append(v.records.Keys(), earlier.records.Keys()...)
+	}
+	return func(yield func(string, *command.Record) bool) {
+		for _, key := range slices.Compact(slices.Sorted(slices.Values(keys))) {
+			now, _ := v.records.Get(key)
+			before, _ := earlier.records.Get(key)
+			if !sameRecord(now, before) && !yield(key, now) {
+				return
+			}
+		}
+	}
+}
+
+// keyLog lists the keys of a replica's latest changes. A copy stays valid, because keys are only appended.
+type keyLog struct {
+	listing *byte // differs between two listings of the prefix
+	keys    []string
+	total   int // including those that have been dropped
+}
+
+// add appends the keys of the changes. It drops old keys once reading them would cost more than comparing all records.
+func (l *keyLog) add(changes []Change, records int) {
+	l.listing = cmp.Or(l.listing, new(byte))
+	if keep := records + minChangesLimit; len(l.keys) > 2*keep {
+		l.keys = slices.Clone(l.keys[len(l.keys)-keep:])
+	}
+	for _, ch := range changes {
+		l.keys = append(l.keys, strings.Clone(ch.Record.Key))
+	}
+	l.total += len(changes)
+}
+
+// since returns the keys that were added after an earlier copy of the log, if it still has them.
+func (l keyLog) since(earlier keyLog) (keys []string, known bool) {
+	added := l.total - earlier.total
+	continues := l.listing != nil && l.listing == earlier.listing
+	if !continues || added < 0 || added > len(l.keys) {
+		return nil, false
+	}
+	return l.keys[len(l.keys)-added:], true
+}
+
 // storeRecord adds a copy of r to records. The original may share its memory with a whole response,
 // which the cache must not keep alive.
 func storeRecord(records *recordTree, r command.Record) {
@@ -77,17 +129,19 @@ func storeRecord(records *recordTree, r command.Record) {
 	records.Set(r.Key, &r)
 }
 
-// equals reports whether the view has exactly the given records. Revisions alone do not tell,
-// because a rebuilt cluster can use the same revision for another value.
+// equals reports whether the view has exactly the given records.
 func (v *CacheView) equals(records *recordTree) bool {
-	if records.Len() != v.Len() {
+	for range (&CacheView{records: records}).Since(v) {
 		return false
 	}
-	for a := range v.List("") {
-		b, ok := records.Get(a.Key)
-		if !ok || a.ModifyRevision != b.ModifyRevision || a.Session != b.Session || !a.Content().Equal(b.Content()) {
-			return false
-		}
-	}
 	return true
+}
+
+// sameRecord compares two records, which may be nil. Revisions alone do not tell, because a rebuilt cluster can use the
+// same revision for another value.
+func sameRecord(a, b *command.Record) bool {
+	if a == b || a == nil || b == nil {
+		return a == b
+	}
+	return a.ModifyRevision == b.ModifyRevision && a.Session == b.Session && a.Content().Equal(b.Content())
 }

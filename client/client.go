@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/http/httptrace"
@@ -24,6 +25,7 @@ import (
 	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/httpwire/heartbeat"
 	"github.com/holdfast-db/holdfast/internal/httpwire/multiplex"
+	"github.com/holdfast-db/holdfast/internal/httpwire/relay"
 	"github.com/holdfast-db/holdfast/internal/httpwire/route"
 	"github.com/holdfast-db/holdfast/internal/util/netdial"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
@@ -132,10 +134,12 @@ type Client struct {
 	moved    wake.Signal // notified when a failure or a stale server has changed current
 	health   healthReporter
 	rebuilt  rebuildCheck
-	seen     revisionTracker
+	seen     *revisionTracker
 	rootSite rootSite
 	cluster  followedCluster
 	watches  watchGroups
+	// searching is set during a search of leaveIfStale, and the pause after it.
+	searching atomic.Bool
 	// endpoints maps a serverID to its *endpoint.
 	endpoints sync.Map
 	// listMu serializes changes of servers, and guards resolved, which has the IP addresses of each configured name.
@@ -177,7 +181,7 @@ func New(cfg Config) (*Client, error) {
 		}
 	}
 
-	c := &Client{token: cfg.Token, reason: cfg.Reason, timeout: cfg.Timeout, allowsForSize: allowsForSize}
+	c := &Client{token: cfg.Token, reason: cfg.Reason, timeout: cfg.Timeout, allowsForSize: allowsForSize, seen: new(revisionTracker)}
 	c.given = route.Given{Addresses: slices.Clone(cfg.Addresses), TLS: hasSettings(cfg.TLS)}
 	c.rootSite.note(cfg.RootSite)
 	if cfg.RootSite == "" {
@@ -210,7 +214,7 @@ func New(cfg Config) (*Client, error) {
 	c.servers.Store(&c.seeds)
 
 	if cfg.HTTP == nil {
-		c.shared = &sharedConns{cfg: cfg, dialer: c.dialer, token: cfg.Token, pools: map[serverID]*multiplex.Pool{}}
+		c.shared = &sharedConns{cfg: cfg, dialer: c.dialer, token: cfg.Token, pools: map[poolID]*multiplex.Pool{}}
 	} else {
 		cfg.HTTP = cfg.withoutProxyForSockets(c.seeds)
 	}
@@ -368,6 +372,13 @@ type request struct {
 	wait           time.Duration // how long the server may hold the request
 	acceptStatus   int           // a status of 300 or above that is not an error
 
+	// forwards marks a request of Forward. The next fields are only for such a request.
+	forwards bool
+	header   http.Header // further fields
+	upload   *upload     // if not nil, sent instead of body
+	isBrief  bool        // asks for relay.BriefRetention
+	waitEnds time.Time   // when the wait of a read ends, at whichever server
+
 	// token, if not empty, is the secret to send instead of the client's current one. isLogin marks a
 	// login, which needs none.
 	token   string
@@ -375,6 +386,30 @@ type request struct {
 
 	scope scope
 	only  *server // if not nil, the only server to try
+}
+
+// accepts reports whether a response with the status is no error. Those that a forwarded request accepts are the same at every
+// node, and may be longer than readError allows.
+func (r *request) accepts(status int) bool {
+	switch status {
+	case http.StatusConflict, http.StatusPreconditionFailed, http.StatusFound, http.StatusNotModified:
+		return r.forwards || status == r.acceptStatus
+	case http.StatusGatewayTimeout:
+		return r.forwards && r.write // The write is committed.
+	}
+	return status < http.StatusMultipleChoices || status == r.acceptStatus
+}
+
+// upload is a request body that can be read only once.
+type upload struct {
+	body   io.Reader
+	length int64 // -1 if it is unknown
+	begun  atomic.Bool
+}
+
+func (u *upload) Read(b []byte) (int, error) {
+	u.begun.Store(true)
+	return u.body.Read(b)
 }
 
 // getRequest returns a GET request without options.
@@ -394,8 +429,8 @@ func putRequest(path string, q query) request {
 type headerField struct{ name, value string }
 
 // headerOf returns the header of r, for both plain and multiplexed connections.
-func (c *Client) headerOf(ctx context.Context, s *server, r *request) [10]headerField {
-	var reason, keepTTLs string
+func (c *Client) headerOf(ctx context.Context, s *server, r *request) [11]headerField {
+	var reason, keepTTLs, retention string
 	var purpose command.Purpose
 	if !r.reads {
 		reason = c.reasonIn(ctx)
@@ -403,6 +438,11 @@ func (c *Client) headerOf(ctx context.Context, s *server, r *request) [10]header
 	}
 	if r.keepTTLs {
 		keepTTLs = "true"
+	}
+	if r.isBrief {
+		retention = relay.Brief
+	} else if r.forwards && r.idempotencyKey != "" {
+		retention = relay.Usual
 	}
 	ifStranded := heartbeat.Wait
 	if s.policy.mayRefuse {
@@ -413,6 +453,7 @@ func (c *Client) headerOf(ctx context.Context, s *server, r *request) [10]header
 		{"Accept", cmp.Or(r.accept, acceptResponse)},
 		{"Content-Type", r.contentType},
 		{"Idempotency-Key", strings.TrimSpace(r.idempotencyKey)}, // plain HTTP would strip the spaces, and frames would not
+		{relay.HeaderRetention, retention},
 		{command.HeaderKeepTTLs, keepTTLs},
 		{"Last-Event-Id", r.lastEventID},
 		{"X-Consul-Token", c.tokenFor(r)},
@@ -459,15 +500,30 @@ func (c *Client) do(ctx context.Context, r request, v any) (responseInfo, error)
 	return c.tryUntilDecided(ctx, r, v)
 }
 
+// The retries of a write end well before the cluster forgets its idempotency key.
+const (
+	retryPeriod      = 10 * time.Minute
+	briefRetryPeriod = relay.BriefRetention - 10*time.Second
+)
+
 // tryUntilDecided is like tryAll for a write with an idempotency key, which it repeats while the outcome is unknown.
 func (c *Client) tryUntilDecided(ctx context.Context, r request, v any) (responseInfo, error) {
 	var unknown error // the error of an earlier attempt that may have taken effect
-	for failed, seen := 0, c.seen.revision.Load(); ; r.retriesFrom = seen {
+	lastRetry := time.Now().Add(retryPeriod)
+	if r.isBrief {
+		lastRetry = time.Now().Add(briefRetryPeriod)
+	}
+	for failed, seen := 0, c.seen.revision.Load(); ; r.retriesFrom, r.isBrief = seen, false {
 		a, err := c.tryAll(ctx, r, v)
 		switch {
 		case mayHaveHappened(err):
 			if !errors.Is(err, command.ErrOutcomeUnknown) {
 				failed++ // This error may be permanent, so each server gets only one attempt.
+			}
+			if unknown == nil {
+				var cancel context.CancelFunc
+				ctx, cancel = context.WithDeadline(ctx, lastRetry)
+				defer cancel()
 			}
 			unknown = err
 			if failed >= len(*c.servers.Load()) || !retry.Sleep(ctx, minRetryDelay) {
@@ -526,11 +582,16 @@ func (c *Client) delete(ctx context.Context, path string) (Meta, error) {
 func (c *Client) tryAll(ctx context.Context, r request, v any) (responseInfo, error) {
 	var got responseInfo
 	try := func(s server) (sent bool, err error) {
-		ctx, limit := ctx, c.timeout+r.wait
+		ctx, r := ctx, r
+		if !r.waitEnds.IsZero() {
+			left := max(time.Until(r.waitEnds).Round(time.Millisecond), time.Millisecond)
+			r.query.Set("wait", left.String())
+			r.wait = left + left/16
+		}
+		limit := c.timeout + r.wait
 		if c.allowsForSize {
 			limit += retry.UploadTime(len(r.body))
 		}
-		r := r
 		switch end, ok := ctx.Deadline(); {
 		case ok && time.Until(end) <= limit:
 		case c.allowsForSize && r.reads: // The size of the response is unknown, so its data restarts the timeout.
@@ -579,7 +640,9 @@ func (c *Client) tryAll(ctx context.Context, r request, v any) (responseInfo, er
 		}
 
 		meta := res.meta
-		if err := decode(res.responseInfo, res.Body, v); err != nil {
+		if deliver, ok := v.(answerFunc); ok {
+			deliver(res.Answer)
+		} else if err := decode(res.responseInfo, res.Body, v); err != nil {
 			if meta.fromNode() { // The node may have executed the request.
 				return true, fmt.Errorf("read the response: %w", err)
 			}
@@ -638,11 +701,19 @@ func (c *Client) sendOnce(ctx context.Context, s server, r request, dog *watchdo
 		}
 	}
 
+	if r.upload != nil {
+		if r.upload.begun.Load() {
+			return nil, false, errors.New("the body of the request cannot be sent again")
+		}
+		req.Body, req.ContentLength = io.NopCloser(r.upload), r.upload.length
+	}
+
 	for _, f := range c.headerOf(ctx, &s, &r) {
 		if f.value != "" {
 			req.Header.Set(f.name, f.value)
 		}
 	}
+	maps.Copy(req.Header, r.header)
 	if s.policy.limit > 0 || r.path == "/healthz" {
 		req.Header.Set(heartbeat.HeaderInterim, heartbeat.Interim)
 	}
@@ -652,14 +723,15 @@ func (c *Client) sendOnce(ctx context.Context, s server, r request, dog *watchdo
 		return nil, wrote.Load(), withoutURL(err)
 	}
 
-	if res.StatusCode >= 300 && res.StatusCode != r.acceptStatus {
+	if !r.accepts(res.StatusCode) {
 		c.learnSite(parseMeta(s, res.Header))
 		err = readError(s, res)
 		_ = res.Body.Close()
 		return nil, true, err
 	}
 	// Nodes send HTML only to browsers.
-	if strings.HasPrefix(res.Header.Get("Content-Type"), "text/html") && !parseMeta(s, res.Header).fromNode() {
+	isPage := strings.HasPrefix(res.Header.Get("Content-Type"), "text/html") && !(r.forwards && r.isUnder("/", "/ui"))
+	if isPage && !parseMeta(s, res.Header).fromNode() {
 		err = foreignError(s, res, "an HTML page")
 		_ = res.Body.Close()
 		return nil, true, err

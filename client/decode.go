@@ -17,6 +17,7 @@ import (
 const (
 	acceptResponse = compact.ContentType + ", application/json"
 	acceptExport   = compact.ExportType + ", application/json"
+	acceptJSON     = "application/json"
 	acceptStream   = compact.StreamType + ", text/event-stream, application/json"
 )
 

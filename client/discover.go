@@ -51,7 +51,7 @@ func (c *Client) Discover(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		if isRejected(err) || (index == 0 && isMisconfigured(err)) {
+		if IsRejected(err) || (index == 0 && isMisconfigured(err)) {
 			return err
 		}
 		if err != nil {

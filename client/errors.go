@@ -61,6 +61,9 @@ type Error struct {
 	// committed and result hold the metadata and the response of a write that has failed with ErrAwaitTimeout.
 	committed *Meta
 	result    string
+	// header and body are those of the response, if there was one.
+	header http.Header
+	body   []byte
 }
 
 // Error returns e.Message.
@@ -194,6 +197,9 @@ const codeTooLarge = "too_large"
 // codeTooManyRequests is the error code for a request that exceeds a rate limit.
 const codeTooManyRequests = "too_many_requests"
 
+// codeUnreachable is the code with which a proxy reports an [UnreachableError].
+const codeUnreachable = "unreachable"
+
 // codeCutOff is the code of a response that ended early.
 const codeCutOff = "cut_off"
 
@@ -201,17 +207,20 @@ const codeCutOff = "cut_off"
 // errors of other servers.
 const codeLetters = "abcdefghijklmnopqrstuvwxyz_"
 
+// wireError is the JSON form of an error.
+type wireError struct {
+	Error, Message, Hint string
+	Local                bool
+	Reason               command.Reason
+	Plan                 *command.Plan
+	Result               json.RawMessage
+}
+
 // readError converts a response with an error status to an *Error. It accepts Holdfast's JSON
 // errors and the plain text that proxies and other servers send.
 func readError(s server, res *http.Response) error {
 	b, _ := io.ReadAll(io.LimitReader(res.Body, maxErrorBody))
-	var wire struct {
-		Error, Message, Hint string
-		Local                bool
-		Reason               command.Reason
-		Plan                 *command.Plan
-		Result               json.RawMessage
-	}
+	var wire wireError
 
 	if json.Unmarshal(b, &wire) != nil || wire.Message == "" || strings.Trim(wire.Error, codeLetters) != "" {
 		wire.Error, wire.Hint, wire.Local = res.Header.Get("X-Holdfast-Error"), "", false
@@ -234,6 +243,7 @@ func readError(s server, res *http.Response) error {
 		Oldest:   meta.Oldest,
 		Next:     number(res.Header.Get("X-Holdfast-Next")),
 		sentinel: sentinelOf(wire.Error),
+		header:   res.Header, body: b,
 		stranded: meta.stranded,
 		local:    wire.Local || res.StatusCode == http.StatusMisdirectedRequest,
 	}

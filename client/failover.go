@@ -29,6 +29,7 @@ const (
 // failures lists the error codes that only the HTTP API has, unless they are final.
 var failures = map[string]failure{
 	"too_many_connections": elsewhere,
+	codeUnreachable:        elsewhere,
 	"request_stalled":      elsewhere,
 	"request_cancelled":    uncertain,
 	"internal":             uncertain,

@@ -307,7 +307,7 @@ func TestDiscover_ForgetsConnectionsOfRemovedNodes(t *testing.T) {
 	for i := range 10 {
 		s, _ := parseServer(c.given, fmt.Sprint("b:", i+1))
 		c.setServers([]server{s})
-		c.shared.pool(&s, "", firstRootSite)
+		c.shared.pool(&s, false, "", firstRootSite)
 	}
 	if n := len(c.shared.pools); n != 1 {
 		t.Errorf("%d connection pools for one discovered node", n)

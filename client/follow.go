@@ -111,7 +111,7 @@ func (c *Client) Follow(ctx context.Context, prefix string, fn func(*Listing) er
 		switch {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case isRejected(err):
+		case IsRejected(err):
 			return err
 		case err != nil:
 			f.failed(err)
@@ -247,8 +247,8 @@ func (f *listTracker) readFresh(ctx context.Context, opts []ReadOption, read fun
 	}
 }
 
-// isRejected reports whether err says that the request itself, or its token, is invalid.
-func isRejected(err error) bool {
+// IsRejected reports whether err says that the request itself, or its token, is invalid, so that no retry can help.
+func IsRejected(err error) bool {
 	e, ok := err.(*Error) // errors.As would also match inside an UnreachableError.
 	if !ok || e.temporary() {
 		return false

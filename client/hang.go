@@ -43,13 +43,15 @@ type leavePolicy struct {
 	mayRefuse, leavesStranded bool
 	// reports tells Config.OnHealth of a hang.
 	reports bool
+	// endsInOutage ends the attempt when no server answers a ping. It is for a long wait whose caller gets no such report.
+	endsInOutage bool
 	// write is set for a request that must not be repeated. It stays for as long as its node responds.
 	write bool
 }
 
 // patient returns the policy for a last attempt, when no other server has been better.
 func (p leavePolicy) patient() leavePolicy {
-	return leavePolicy{limit: silenceLimit, reports: p.reports, write: p.write}
+	return leavePolicy{limit: silenceLimit, reports: p.reports, endsInOutage: p.endsInOutage, write: p.write}
 }
 
 // observation is the state of a request's connection, and of the pings, at one time.
@@ -167,7 +169,10 @@ func (p leavePolicy) examine(s suspicion, o observation, limit time.Duration) de
 		d.proof = silence // If the ping is also a sign of life, the next decision ends the suspicion.
 	default:
 		d.pingOthers = asksOthers
-		if p.reports && waited >= pingTimeout+3*o.roundTrip {
+		switch isOutage := waited >= pingTimeout+3*o.roundTrip; {
+		case isOutage && p.endsInOutage:
+			d.action = leaveServer
+		case isOutage && p.reports:
 			d.action, d.reported = reportOutage, true
 		}
 	}

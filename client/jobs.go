@@ -128,7 +128,7 @@ func (c *Client) FollowJob(ctx context.Context, id string, f Follow) (command.Jo
 	var page command.JobResults
 	for answered := time.Now(); ; {
 		job, err := c.Job(ctx, id)
-		permanent := errors.Is(err, command.ErrJobNotFound) || errors.Is(err, command.ErrForbidden) || isRejected(err) || isMisconfigured(err)
+		permanent := errors.Is(err, command.ErrJobNotFound) || errors.Is(err, command.ErrForbidden) || IsRejected(err) || isMisconfigured(err)
 		if permanent || (err != nil && time.Since(answered) > followTimeout) {
 			return job, err
 		}

@@ -57,6 +57,8 @@ type Lock struct {
 	modified   uint64 // the key's ModifyRevision when it was last read, or 0
 	unsure     bool   // a request for the lock has failed, and may still take effect
 	c          *Client
+	ttl        time.Duration
+	renewed    atomic.Pointer[time.Time] // when the last successful renewal was sent
 	ctx        context.Context
 	cancel     context.CancelCauseFunc
 	background sync.WaitGroup
@@ -136,7 +138,7 @@ func (c *Client) lock(ctx context.Context, key string, o LockOptions, persists b
 // lockWithNewSession creates a session and acquires the lock with it. A session serves only one
 // acquisition, so that a delayed request to lock or unlock cannot affect a later one.
 func (c *Client) lockWithNewSession(ctx context.Context, f *tracker, key string, o LockOptions) (*Lock, error) {
-	l := &Lock{Key: key, c: c}
+	l := &Lock{Key: key, c: c, ttl: o.TTL}
 	l.ctx, l.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
 	began, err := l.begin(ctx, f, o)
 	if err != nil {
@@ -145,17 +147,16 @@ func (c *Client) lockWithNewSession(ctx context.Context, f *tracker, key string,
 	if f.failures > 0 {
 		f.succeeded(Meta{})
 	}
-	var renewed atomic.Pointer[time.Time]
-	renewed.Store(&began)
+	l.renewed.Store(&began)
 	l.background.Go(func() {
-		if err := c.renewPeriodically(l.ctx, l.Session, key, o.TTL, began, func(at time.Time) { renewed.Store(&at) }); err != nil {
+		if err := c.renewPeriodically(l.ctx, l.Session, key, o.TTL, began, func(at time.Time) { l.renewed.Store(&at) }); err != nil {
 			l.cancel(fmt.Errorf("%w: %w", ErrLockLost, err))
 		}
 	})
 	if l.Fence == 0 {
 		err = l.acquire(ctx, o)
 	}
-	if err == nil && time.Since(*renewed.Load()) >= o.TTL {
+	if err == nil && !time.Now().Before(l.ValidUntil()) {
 		err = ErrLockLost // The response is outdated, for example because this process was suspended.
 	}
 	if err != nil {
@@ -267,6 +268,10 @@ func (l *Lock) reread(f *tracker, ttl time.Duration) (command.Record, Meta, erro
 // lost, the context's cause matches [ErrLockLost]. Run the work that the lock protects under this
 // context.
 func (l *Lock) Context() context.Context { return l.ctx }
+
+// ValidUntil returns the time before which the lock's session cannot expire. Each renewal moves it. A process that was
+// suspended can see that it has passed, before [Lock.Context] is canceled.
+func (l *Lock) ValidUntil() time.Time { return l.renewed.Load().Add(l.ttl) }
 
 // Lost returns a channel that is closed when the lock is lost or unlocked. It is equivalent to
 // l.Context().Done().

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -26,6 +27,9 @@ func policyFor(ctx context.Context, r *request) (p leavePolicy) {
 	// A write with a wait may be committed already, and a node ends by itself the queries that need its leader.
 	p.leavesStranded = p.mayRefuse && !stale && (r.wait == 0 || followsLeader)
 	p.write = r.write && !r.recovers
+	if r.forwards && r.method == http.MethodGet && (r.wait > 0 || r.follows) { // Its caller cannot look for a better node.
+		p.leavesStranded, p.endsInOutage = true, true
+	}
 	if !r.follows {
 		return p
 	}
@@ -116,7 +120,8 @@ func (m *monitor) run(ctx context.Context) error {
 	var pings pingGroup
 	defer pings.stop()
 
-	alone, mayBeStranded := len(*m.c.servers.Load()) == 1, m.policy.leavesStranded
+	alone := len(*m.c.servers.Load()) == 1
+	var searched time.Time
 	var d decision
 	for retry.Sleep(ctx, d.wait) {
 		d = m.policy.decide(d.suspicion, m.observe(alone))
@@ -145,12 +150,16 @@ func (m *monitor) run(ctx context.Context) error {
 			m.c.health.set(f, FollowerHealth{Err: &UnreachableError{Tries: []Try{{Address: m.own.s.address, Err: m.hangError()}}}})
 		}
 
-		if mayBeStranded && !d.suspects() && !m.responded.Load() {
-			d.wait = min(d.wait, strandedPoll)
-			// The client looks for a better node only once, because the whole cluster may lack a leader, and then return.
-			if mayBeStranded = !m.pulse.Stranded.Load(); !mayBeStranded && m.leavesStranded(ctx) {
+		if !m.policy.leavesStranded || d.suspects() || m.responded.Load() {
+			continue
+		}
+		d.wait = min(d.wait, strandedPoll)
+		// The client rarely looks for a better node, because the whole cluster may lack a leader, and then return.
+		if m.pulse.Stranded.Load() && time.Since(searched) > checkInterval {
+			if m.leavesStranded(ctx) {
 				return errStranded
 			}
+			searched = time.Now()
 		}
 	}
 	return nil

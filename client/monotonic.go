@@ -92,6 +92,9 @@ func (c *Client) tryMonotonic(ctx context.Context, s server, r *request, try fun
 			}
 		}
 		c.learnSite(meta)
+		if r.forwards {
+			c.leaveIfStale(r, meta)
+		}
 		return meta.Index, meta.Applied, err
 	}
 

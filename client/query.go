@@ -2,8 +2,11 @@ package client
 
 import (
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/holdfast-db/holdfast/internal/httpwire/relay"
 )
 
 // query is an encoded query string whose parameters are sorted by name. It replaces url.Values,
@@ -65,3 +68,23 @@ func (q *query) Del(name string) {
 	before, after, _ := q.split(name)
 	*q = before.and(after)
 }
+
+// sortedQuery returns a query string as a query, without changing any parameter.
+func sortedQuery(raw string) query {
+	if !strings.Contains(raw, "&") {
+		return query(raw)
+	}
+	name := func(parameter string) string { name, _, _ := strings.Cut(parameter, "="); return name }
+	parameters := strings.FieldsFunc(raw, func(r rune) bool { return r == '&' })
+	slices.SortStableFunc(parameters, func(a, b string) int { return strings.Compare(name(a), name(b)) })
+	return query(strings.Join(parameters, "&"))
+}
+
+// Get returns the value of a parameter, or "".
+func (q query) Get(name string) string {
+	values, _ := url.ParseQuery(string(q)) // The node reports an invalid parameter.
+	return values.Get(name)
+}
+
+// isOn reports whether a switch is given, and not turned off.
+func (q query) isOn(name string) bool { return q.Has(name) && !relay.MeansFalse(q.Get(name)) }

@@ -21,7 +21,8 @@ type prefixReplica struct {
 	freshAsOf time.Time
 	cluster   string
 	rules     string // Meta.rules of the listing
-	last      Meta   // of the last response that the replica has taken; zero after the listing of a stream
+	log       keyLog
+	last      Meta // of the last response that the replica has taken; zero after the listing of a stream
 }
 
 // changeBatch is one list of changes.
@@ -58,6 +59,7 @@ func (r *prefixReplica) apply(b changeBatch) error {
 			storeRecord(&r.records, ch.Record)
 		}
 	}
+	r.log.add(b.changes, r.records.Len())
 	r.revision, r.last = max(r.revision+1, b.next)-1, b.meta
 	// The node's staleness applies to the replica only if that has all that the node had.
 	if asOf := b.meta.freshAsOf(b.sent); r.revision >= b.meta.Applied && asOf.After(r.freshAsOf) {

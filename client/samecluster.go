@@ -114,7 +114,7 @@ func (f *tracker) survey(ctx context.Context) {
 					e := f.c.endpoint(s)
 					s := e.aside()
 					defer e.release(s, false)
-					if isRejected(f.c.identify(ctx, s, f.probeRequest(s), false)) {
+					if IsRejected(f.c.identify(ctx, s, f.probeRequest(s), false)) {
 						refused.Store(s.address, true)
 					}
 				})

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
 	"github.com/holdfast-db/holdfast/internal/httpwire/heartbeat"
 	"github.com/holdfast-db/holdfast/internal/httpwire/multiplex"
+	"github.com/holdfast-db/holdfast/internal/httpwire/relay"
 	"github.com/holdfast-db/holdfast/internal/util/netdial"
 )
 
@@ -24,20 +25,27 @@ type sharedConns struct {
 	dialer func(server) dialFunc
 
 	mu    sync.RWMutex
-	token string                       // the secret that the connections were opened with; guarded by mu
-	pools map[serverID]*multiplex.Pool // nil for a server behind a proxy; guarded by mu
+	token string                     // the secret that the connections were opened with; guarded by mu
+	pools map[poolID]*multiplex.Pool // nil for a server behind a proxy; guarded by mu
+}
+
+// poolID identifies a pool. Forwarded requests have their own, because they need JSON.
+type poolID struct {
+	serverID
+	forwards bool
 }
 
 // pool returns the connection pool for s, or nil if requests to s must use plain HTTP. A
 // connection has one token, so requests with any other token must. It also has one value of
 // headerRootSite, so the pool is replaced when the client has learned its site.
-func (c *sharedConns) pool(s *server, token, rootSite string) *multiplex.Pool {
+func (c *sharedConns) pool(s *server, forwards bool, token, rootSite string) *multiplex.Pool {
 	if c == nil {
 		return nil
 	}
+	id := poolID{s.serverID, forwards}
 	fits := func(p *multiplex.Pool) bool { return p == nil || p.Header[headerRootSite][0] == rootSite }
 	c.mu.RLock()
-	pool, known := c.pools[s.serverID]
+	pool, known := c.pools[id]
 	known = known && token == c.token
 	c.mu.RUnlock()
 	if known && fits(pool) {
@@ -48,20 +56,24 @@ func (c *sharedConns) pool(s *server, token, rootSite string) *multiplex.Pool {
 	if token != c.token {
 		return nil
 	}
-	if pool, known = c.pools[s.serverID]; !known || !fits(pool) {
+	if pool, known = c.pools[id]; !known || !fits(pool) {
 		if known {
 			pool.Close()
 		}
-		c.pools[s.serverID] = c.newPool(*s, rootSite)
+		c.pools[id] = c.newPool(*s, forwards, rootSite)
 	}
-	return c.pools[s.serverID]
+	return c.pools[id]
 }
 
-func (c *sharedConns) newPool(s server, rootSite string) *multiplex.Pool {
+func (c *sharedConns) newPool(s server, forwards bool, rootSite string) *multiplex.Pool {
 	if isProxied(s) {
 		return nil
 	}
 	h := http.Header{"Accept": {acceptResponse}, headerRootSite: {rootSite}, heartbeat.HeaderIfStranded: {heartbeat.Refuse}}
+	if forwards {
+		h.Set("Accept", acceptJSON)
+		h.Set(relay.HeaderRetention, relay.Brief)
+	}
 	if c.token != "" {
 		h.Set("X-Consul-Token", c.token)
 	}
@@ -90,7 +102,7 @@ func (c *sharedConns) setToken(token string) {
 	}
 	c.mu.Lock()
 	old := c.pools
-	c.token, c.pools = token, map[serverID]*multiplex.Pool{}
+	c.token, c.pools = token, map[poolID]*multiplex.Pool{}
 	c.mu.Unlock()
 	for _, pool := range old {
 		if pool != nil {
@@ -106,8 +118,10 @@ func (c *sharedConns) discard(s server) {
 	}
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	if pool := c.pools[s.serverID]; pool != nil {
-		pool.Discard()
+	for id, pool := range c.pools {
+		if id.serverID == s.serverID && pool != nil {
+			pool.Discard()
+		}
 	}
 }
 
@@ -123,7 +137,7 @@ func (c *sharedConns) keepOnly(servers []server) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for id, pool := range c.pools {
-		if slices.ContainsFunc(servers, server{serverID: id}.is) {
+		if slices.ContainsFunc(servers, server{serverID: id.serverID}.is) {
 			continue
 		}
 		delete(c.pools, id)
@@ -165,9 +179,9 @@ func (c *Client) fetchOnce(ctx context.Context, s server, r request, buf []byte)
 		return a, true, err
 	}
 
-	pool := c.shared.pool(&s, c.tokenFor(&r), c.expectedRootSite(&s))
+	pool := c.shared.pool(&s, r.forwards, c.tokenFor(&r), c.expectedRootSite(&s))
 	bulky := r.largeResponse || r.stream != nil
-	if pool == nil || s.conns != nil || bulky || effectsOf(ctx, &r) != nil {
+	if pool == nil || s.conns != nil || bulky || r.header != nil || effectsOf(ctx, &r) != nil {
 		return plain()
 	}
 
@@ -192,7 +206,7 @@ func (c *Client) fetchOnce(ctx context.Context, s server, r request, buf []byte)
 		return m.ctx, m.stop
 	}
 	a, sent, err := pool.Do(ctx, &ask, monitor, plain)
-	if err == nil && a.Status >= 300 && a.Status != r.acceptStatus {
+	if err == nil && !r.accepts(a.Status) {
 		res := a.Response()
 		c.learnSite(parseMeta(s, res.Header))
 		err = readError(s, res)

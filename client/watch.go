@@ -121,7 +121,9 @@ func (w *watcher) run(ctx context.Context) error {
 			return w.ended
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case needsReplica(w.request.query, err):
+		case w.relay != nil && w.relay.endsWith(err):
+			return err
+		case w.relay == nil && needsReplica(w.request.query, err):
 			w.request.query.Set("stale", "")
 			w.request.defaultMode = false
 			continue
@@ -163,6 +165,9 @@ type watcher struct {
 	// use the result.
 	onlyLists bool
 
+	// relay, if not nil, gets the text of the events instead of fn.
+	relay *streamRelay
+
 	// group is nil for the watcher that reads a shared stream on behalf of the group.
 	group *watchGroup
 	// publishedBefore is the number of events that the group had shared when the watch began.
@@ -201,7 +206,7 @@ func (w *watcher) follow(ctx context.Context, s server) error {
 		return otherSubsetError(s)
 	}
 
-	if w.request.query.Has("progress") && res.Header.Get("X-Holdfast-Progress") == "" {
+	if w.relay == nil && w.request.query.Has("progress") && res.Header.Get("X-Holdfast-Progress") == "" {
 		w.ended = tooOldError(meta, "the node does not mark the ends of revisions")
 		return nil
 	}
@@ -210,6 +215,12 @@ func (w *watcher) follow(ctx context.Context, s server) error {
 	dog.timer.Stop()
 	if w.leavesStale(ctx, meta) {
 		return nil
+	}
+
+	if w.relay != nil {
+		if w.ended = w.relay.begin(res); w.ended != nil {
+			return nil
+		}
 	}
 
 	w.request.defaultMode = false     // Reconnects resume after the last event, so they need no monotonic read check.
@@ -236,7 +247,7 @@ func (w *watcher) follow(ctx context.Context, s server) error {
 
 	dog.limit = heartbeatInterval + w.c.timeout
 	dog.reset()
-	r := eventReader{r: bufio.NewReaderSize(watchedReader{res.Body, dog}, quietStreamBuffer), id: w.request.lastEventID}
+	r := eventReader{r: bufio.NewReaderSize(watchedReader{res.Body, dog}, quietStreamBuffer), id: w.request.lastEventID, keepsRaw: w.relay != nil}
 	for checked, mayJoin := time.Now(), false; ; {
 		err := r.next()
 		w.connected = w.connected || r.begun
@@ -248,10 +259,17 @@ func (w *watcher) follow(ctx context.Context, s server) error {
 		}
 
 		w.noteRightsComment(r.comment)
-		if r.name == "heartbeat" || r.name == "rights" { // The client gets the same information from the stream's comments.
+		switch {
+		case w.relay != nil:
+			dog.timer.Stop()
+			w.events++
+			if w.ended = w.relay.pass(&r); w.ended != nil {
+				return nil
+			}
+			dog.reset()
+		case r.name == "heartbeat" || r.name == "rights": // The client gets the same information from the stream's comments.
 			continue
-		}
-		if len(r.data) > 0 {
+		case len(r.data) > 0:
 			mayJoin = true
 			// Time spent in fn does not count toward the idle timeout.
 			dog.timer.Stop()
@@ -300,7 +318,7 @@ func (w *watcher) noteStaleness(m *Meta, comment string) bool {
 	m.Staleness, m.StalenessKnown = time.Duration(number(staleness))*time.Millisecond, staleness != stalenessUnknown
 	revision, _, _ := strings.Cut(w.request.lastEventID, ".")
 	m.Applied = max(m.Applied, number(revision))
-	if m.stranded && isDefaultMode(w.request.query) {
+	if m.stranded && isDefaultMode(w.request.query) && w.relay == nil {
 		w.request.query.Set("stale", "") // The next stream only resumes this one, so it need not wait for a leader.
 	}
 	return true

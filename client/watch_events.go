@@ -30,7 +30,10 @@ type eventReader struct {
 	comment   string // set if the event is a comment
 	replaying bool   // the server has said that the stream waits for changes that an edge has yet to fetch
 	line      []byte
-	begun     bool // set once a valid event line or comment has arrived
+	// raw is the text of the event, if keepsRaw is set.
+	raw      []byte
+	keepsRaw bool
+	begun    bool // set once a valid event line or comment has arrived
 }
 
 // errNoEvents means that the response body is not a stream of server-sent events.
@@ -44,6 +47,7 @@ func (e *eventReader) next() error {
 	}
 
 	e.name, e.data, e.isItem, e.comment = "", e.data[:0], false, ""
+	e.raw = e.raw[:0]
 	id := e.id
 	for {
 		line, err := e.readLine()
@@ -57,6 +61,9 @@ func (e *eventReader) next() error {
 			return err
 		}
 
+		if e.keepsRaw {
+			e.raw = append(e.raw, e.line...)
+		}
 		if len(line) == 0 {
 			e.id = id
 			return nil
