@@ -23,7 +23,7 @@ var commandGroups = []struct {
 	commands []string
 }{
 	{"Run nodes", []string{"dev", "init", "agent"}},
-	{"Read and write data", []string{"kv", "txn", "rollout", "exec", "lock", "session", "login", "logout"}},
+	{"Read and write data", []string{"kv", "txn", "rollout", "exec", "proxy", "lock", "session", "login", "logout"}},
 	{"Monitor and troubleshoot", []string{"status", "nodes", "top", "doctor", "support-bundle", "check", "bench"}},
 	{"Manage the cluster", []string{"operator", "sites", "acl", "quota", "schema", "replica", "rejoin"}},
 	{"Back up and restore", []string{"backup", "snapshot", "restore", "undo", "recover"}},

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/kvcmd"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/lockcmd"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/operatorcmd"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/proxycmd"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/quotacmd"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/recovercmd"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/restorecmd"
@@ -65,6 +66,7 @@ HOLDFAST_TOKEN.`,
 		kvcmd.NewTxnCommand(),
 		lockcmd.NewCommand(), lockcmd.NewSessionCommand(),
 		operatorcmd.NewCommand(recovercmd.NewPromoteSiteCommand()), operatorcmd.NewRejoinCommand(),
+		proxycmd.NewCommand(),
 		quotacmd.NewCommand(),
 		recovercmd.NewCommand(),
 		schemacmd.NewCommand(),

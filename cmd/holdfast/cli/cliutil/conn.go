@@ -167,6 +167,11 @@ func asksForLogin(fs *pflag.FlagSet) bool {
 	return fs != nil && (onCommandLine(fs, "auth-method") || onCommandLine(fs, "bearer-token-file"))
 }
 
+// HasCredentialFlags reports whether the command line gives a token or asks for a login.
+func (f *Conn) HasCredentialFlags() bool {
+	return onCommandLine(f.flags, "token") || asksForLogin(f.flags)
+}
+
 // Authenticates reports whether requests carry a token, either a given one or one from a login.
 func (f *Conn) Authenticates() bool {
 	token, _ := f.Secret()
