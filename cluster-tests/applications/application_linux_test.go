@@ -22,9 +22,7 @@ const (
 	cli            kind = "CLI"
 	consulClient   kind = "Consul"
 	consulRetrying kind = "Consul with retries"
-	consulTuned    kind = "Consul tuned"
 	python         kind = "Python"
-	pythonTuned    kind = "Python tuned"
 	patroni        kind = "Patroni"
 	etcdTuned      kind = "etcd tuned"
 )
@@ -67,9 +65,9 @@ func (w *world) startApplication(r route, k kind, address string, s store, numbe
 	case cli:
 		a.activities = append(a.activities, "pull")
 		w.spawn(appHost, a, "bash", w.abs("testdata/app.sh"), w.Bin, name, address)
-	case python, pythonTuned:
+	case python:
 		a.activities = []string{"put", "watch"}
-		w.spawn(appHost, a, "/usr/bin/python3", w.abs("testdata/app.py"), name, address, strings.TrimPrefix(string(k), "Python "))
+		w.spawn(appHost, a, "/usr/bin/python3", w.abs("testdata/app.py"), name, address)
 	case patroni:
 		a.activities = []string{"put", "lock"}
 		a.lockKey += "/leader"

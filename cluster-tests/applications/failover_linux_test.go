@@ -26,6 +26,9 @@ var (
 // The applications are observed for more than twice the TTL of their locks, and longer while a required one is stuck.
 const minWindow, maxWindow = 35 * time.Second, time.Minute
 
+// patroniLoop is how long Patroni itself sleeps between two writes.
+const patroniLoop = 2 * time.Second
+
 // route is a way in which applications reach the cluster.
 type route struct {
 	name, url   string
@@ -35,11 +38,15 @@ type route struct {
 
 const listRoute, edgeRoute = "List", "Local edge" // their addresses depend on the world
 
+// proxyRoute leads through holdfast proxy on the applications' host. Its pauses may exceed those of the Go client by proxyMargin.
+const proxyRoute, proxyAddress, proxyMargin = "proxy", "127.0.0.1:8400", time.Second
+
 var routes = []route{
+	{proxyRoute, "http://" + proxyAddress, true, []kind{consulClient, python, patroni}},
 	{"HAProxy recipe", "https://proxy.test:8501", true, []kind{goClient, cli, consulRetrying, python, patroni}},
 	{edgeRoute, "", true, []kind{goClient, cli, consulClient, python, patroni}},
-	{"DNS", "https://nodes.test:8501", false, []kind{goClient, cli, consulClient, consulTuned, python, pythonTuned}},
-	{"Service", "https://service.test:8501", false, []kind{goClient, cli, consulClient, consulTuned, python, pythonTuned}},
+	{"DNS", "https://nodes.test:8501", false, []kind{goClient, cli, consulClient, python}},
+	{"Service", "https://service.test:8501", false, []kind{goClient, cli, consulClient, python}},
 	{"HAProxy defaults", "https://proxy.test:8502", false, []kind{goClient, cli, consulClient, python}},
 	{"nginx", "https://proxy.test:443", false, []kind{goClient, cli, consulClient, python}},
 	{"nginx and recipe", "https://proxy.test:444", false, []kind{goClient, consulRetrying}},
@@ -174,6 +181,26 @@ func measure(t *testing.T, f fault, results *table) {
 		results.set(a.row, f.name, cell)
 		if a.required && !survived {
 			t.Errorf("%s has not survived: %s", a.row, cell)
+		}
+	}
+	compareWithGo(t, apps, struck[w])
+}
+
+// compareWithGo fails the test if an application behind the proxy has paused much longer than the Go client. A pause depends
+// on where the fault finds a request, so the slowest of the routes on which that client fails over by itself counts.
+func compareWithGo(t *testing.T, apps []*application, fault time.Time) {
+	for _, activity := range []string{"put", "watch"} {
+		pauses := map[string]time.Duration{}
+		for _, a := range apps {
+			if slices.Contains(a.activities, activity) {
+				pauses[a.row], _ = a.history().lag(activity, fault, time.Now())
+			}
+		}
+		own := max(pauses["List | Go"], pauses["DNS | Go"], pauses["Service | Go"])
+		for k, sleep := range map[kind]time.Duration{consulClient: 0, python: 0, patroni: patroniLoop} {
+			if pause := pauses[proxyRoute+" | "+string(k)]; pause > own+sleep+proxyMargin {
+				t.Errorf("%s: the longest pause of %s is %v through the proxy, and %v with the Go client", k, activity, pause, own)
+			}
 		}
 	}
 }

@@ -3,11 +3,9 @@ package applications
 import (
 	"context"
 	"log"
-	"net"
 	"os"
 	"strings"
 	"testing"
-	"time"
 
 	consul "github.com/hashicorp/consul/api"
 
@@ -62,19 +60,13 @@ func withOwnClient(addresses string) appload.Survivor {
 	}
 }
 
-// withConsulClient uses Consul's defaults, with the settings of docs/use/failover.md that belong to k.
+// withConsulClient uses Consul's defaults, with the retries of docs/use/failover.md if k asks for them.
 func withConsulClient(address string, k kind) appload.Survivor {
 	dial := func() *consul.Client {
 		config := consul.DefaultConfig()
 		config.Address = address
 		config.Token = os.Getenv("HOLDFAST_TOKEN")
 		config.TLSConfig.CAFile = os.Getenv("HOLDFAST_CA_FILE")
-		if k == consulTuned {
-			config.WaitTime = 2 * time.Second
-			config.Transport.ResponseHeaderTimeout = 3 * time.Second
-			config.Transport.TLSHandshakeTimeout = 2 * time.Second
-			config.Transport.DialContext = (&net.Dialer{Timeout: 6 * time.Second}).DialContext
-		}
 		return orExit(consul.NewClient(config))
 	}
 	writer, watcher, holder := dial(), dial(), dial()
@@ -99,9 +91,6 @@ func withConsulClient(address string, k kind) appload.Survivor {
 			options := &consul.LockOptions{Key: key}
 			if k != consulClient {
 				options.MonitorRetries = 10
-			}
-			if k == consulTuned {
-				options.LockWaitTime = 2 * time.Second
 			}
 			return orExit(holder.LockOpts(options)).Lock(nil)
 		},

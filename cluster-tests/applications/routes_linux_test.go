@@ -50,6 +50,8 @@ func (w *world) startRoutes() {
 	w.startHAProxy("default", "testdata/haproxy.cfg")
 	w.weighSurvivors(0)
 	w.startNginx()
+	w.spawn(appHost, w.logFile("proxy"), w.Bin, "proxy", "--listen", proxyAddress, "--http-addr", w.urls("https", w.pool...))
+	w.Wait(deadline, "the proxy listens", func() bool { return strings.Contains(w.read(w.logs+"/proxy.log"), "listening") })
 	w.Lab.In(w.Lab.Hosts[appHost], "ip", "route", "add", serviceIP, "dev", "eth0")
 	w.Must(w.setEndpoints(w.pool[:1]))
 }

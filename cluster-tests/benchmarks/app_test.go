@@ -15,6 +15,7 @@ type appLoad struct {
 	watchers   int
 	watchKey   bool // they watch one key instead of its prefix
 	ownClients bool // each goroutine has its own client
+	lone       bool // there is only one goroutine
 }
 
 // appCluster is a running cluster that receives appLoads.
@@ -40,6 +41,9 @@ func (c appCluster) measure(t *testing.T, p *plan, l appLoad, result *comparison
 	leader := c.leader()
 	at := c.addresses[map[place]int{leaderPlace: leader, followerPlace: (leader + 1) % 3, edgePlace: 3}[l.at]]
 	cfg := appload.Config{Op: l.op, Address: at, Goroutines: appGoroutines, OwnClients: l.ownClients, WarmUp: harness.MeasureWarmUp, Duration: p.time, PIDs: c.pids}
+	if l.lone {
+		cfg.Goroutines = 1
+	}
 	if l.watchers > 0 {
 		cfg.Address, cfg.Goroutines, cfg.WatchAddress, cfg.Watchers = c.addresses[leader], 1, at, l.watchers
 		cfg.WatchKey = l.watchKey

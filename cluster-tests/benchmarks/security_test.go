@@ -14,6 +14,7 @@ import (
 	"time"
 
 	consul "github.com/hashicorp/consul/api"
+	"github.com/prometheus/procfs"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cluster-tests/harness"
@@ -25,6 +26,7 @@ import (
 const (
 	withHTTP2  = "HTTP/2"
 	withHTTP1  = "HTTP/1.1"
+	withProxy  = "proxy"
 	ownClient  = "own client"
 	withoutTLS = "plain"
 )
@@ -37,6 +39,7 @@ var (
 	securityLoads = []appLoad{
 		{name: "gets, a follower, 64 clients", op: appload.Get, at: followerPlace, ownClients: true},
 		{name: "gets, a follower, one client", op: appload.Get, at: followerPlace},
+		{name: "gets, a follower, one at a time", op: appload.Get, at: followerPlace, lone: true},
 		{name: "gets, an edge, 64 clients", op: appload.Get, at: edgePlace, ownClients: true},
 		{name: "gets, an edge, one client", op: appload.Get, at: edgePlace},
 		{name: "lists of 10 keys, a follower, 64 clients", op: appload.List, at: followerPlace, ownClients: true},
@@ -49,13 +52,14 @@ var (
 		{name: "changes to 200 watchers of 10 keys, an edge", op: appload.Notify, at: edgePlace, watchers: 200},
 		{name: "puts, a follower, 64 clients", op: appload.Put, at: followerPlace, ownClients: true},
 		{name: "puts, a follower, one client", op: appload.Put, at: followerPlace},
+		{name: "puts, a follower, one at a time", op: appload.Put, at: followerPlace, lone: true},
 		{name: "puts, an edge, 64 clients", op: appload.Put, at: edgePlace, ownClients: true},
 		{name: "puts, an edge, one client", op: appload.Put, at: edgePlace},
 	}
 )
 
-// TestMeasureSecurity compares a cluster from holdfast init with one that adds HTTP/2 and one that has neither TLS nor
-// ACLs, through Consul's Go client, and with etcd, TLS and etcd's client. Run it with make bench-security.
+// TestMeasureSecurity compares a cluster from holdfast init with the same through holdfast proxy, one that adds HTTP/2 and one that has
+// neither TLS nor ACLs, through Consul's Go client, and with etcd, TLS and etcd's client. Run it with make bench-security.
 //
 // The clusters run side by side and take turns at each load, so that changes in the machine's
 // performance affect both alike.
@@ -65,7 +69,7 @@ func TestMeasureSecurity(t *testing.T) {
 	var clusters []appCluster
 	for _, series := range []string{withHTTP1, withHTTP2, ownClient} {
 		if securityPlan.wants(series) {
-			clusters = append(clusters, startSecure(t, series))
+			clusters = append(clusters, startSecure(t, series)...)
 		}
 	}
 	if securityPlan.wants(withoutTLS) {
@@ -79,7 +83,11 @@ func TestMeasureSecurity(t *testing.T) {
 		clusters = append(clusters, appCluster{"etcd", s.Grpc[:], s.PIDs(), s.Leader, runIn("etcdclient", "app")})
 		result.Method += ", and etcd " + products[i].Version
 	}
+	var idle float64
 	for _, c := range clusters {
+		if c.series == withProxy {
+			idle = proxyMemory(t, c)
+		}
 		c.warmUp(t, securityPlan)
 		result.Systems = append(result.Systems, compared{Name: c.series})
 	}
@@ -100,14 +108,18 @@ func TestMeasureSecurity(t *testing.T) {
 	}
 	var text strings.Builder
 	text.WriteString(result.Method + ".\n")
+	if i := slices.IndexFunc(clusters, func(c appCluster) bool { return c.series == withProxy }); i >= 0 {
+		fmt.Fprintf(&text, "\nThe largest proxy had %.0f MiB of resident memory before the loads, and %.0f MiB right after them.\n", idle, proxyMemory(t, clusters[i]))
+	}
 	for _, m := range metrics {
 		result.table(&text, m, "etcd")
 	}
 	publication{name: "security", text: text.String(), figures: result}.publish(t)
 }
 
-// startSecure sets up three voters, an edge and an application's token as the guides do.
-func startSecure(t *testing.T, series string) appCluster {
+// startSecure sets up three voters, an edge and an application's token as the guides do. The cluster for HTTP/1.1
+// is returned again with its proxies.
+func startSecure(t *testing.T, series string) []appCluster {
 	c := harness.NewCluster(t, securityNodes)
 	dir, edge := filepath.Join(c.Dir, "cluster"), c.Node("till")
 	host := func(n *harness.Node) string { return n.Name + "=" + n.HTTP + n.Raft[strings.LastIndex(n.Raft, ":"):] }
@@ -139,6 +151,9 @@ func startSecure(t *testing.T, series string) appCluster {
 	start(edge)
 	ca := filepath.Join(dir, "ca.pem")
 	cluster := throughConsul(c, series, consul.Config{Scheme: "https", Token: token.SecretID, TLSConfig: consul.TLSConfig{CAFile: ca}})
+	if series == withHTTP1 && securityPlan.wants(withProxy) {
+		return []appCluster{cluster, throughProxies(c, cluster, ca, token.SecretID)}
+	}
 	if series == ownClient {
 		conf, err := client.TLS{CAFile: ca}.Config()
 		c.Must(err)
@@ -148,7 +163,31 @@ func startSecure(t *testing.T, series string) appCluster {
 		}
 		cluster.run = func(cfg appload.Config) (appload.Result, error) { return appload.Run(t.Context(), cfg, dial) }
 	}
+	return []appCluster{cluster}
+}
+
+// throughProxies puts a proxy before each node of a cluster, so that a load still chooses its node. The proxies' CPU time counts.
+func throughProxies(c *harness.Cluster, direct appCluster, ca, token string) appCluster {
+	cluster := throughConsul(c, withProxy, consul.Config{Token: token})
+	cluster.leader, cluster.addresses = direct.leader, nil
+	for i, address := range direct.addresses {
+		p := c.StartProxy(fmt.Sprint("proxy", i), "--http-addr", address, "--ca-file", ca)
+		cluster.addresses, cluster.pids = append(cluster.addresses, p.HTTP), append(cluster.pids, p.Proc.Pid)
+	}
 	return cluster
+}
+
+// proxyMemory returns the largest resident size, in MiB, of the proxies that throughProxies has started.
+func proxyMemory(t *testing.T, c appCluster) (mib float64) {
+	for _, pid := range c.pids[len(securityNodes):] {
+		process, _ := procfs.NewProc(pid) // NewStatus reports the error
+		status, err := process.NewStatus()
+		if err != nil {
+			t.Fatal(err)
+		}
+		mib = max(mib, float64(status.VmRSS)/(1<<20))
+	}
+	return mib
 }
 
 // defaultReads is an ownStore that reads with the default consistency, as consulStore does.

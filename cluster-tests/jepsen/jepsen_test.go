@@ -378,7 +378,8 @@ func (r round) run(t, disks *testing.T) {
 	}
 	plan, calm := r.plan(faults), quietPeriod
 	if r.script != nil {
-		all, plan, calm, env.Think = append(all, workload.NewSites()), r.script.announced(h), r.script.calm, r.script.think
+		all = append(all, workload.NewSites(), workload.NewProxies(startProxies(s.(*processTarget).Cluster)))
+		plan, calm, env.Think = r.script.announced(h), r.script.calm, r.script.think
 	}
 	var err error
 	if run, err = workload.Start(ctx, env, all...); err != nil {
@@ -431,7 +432,7 @@ func (r round) run(t, disks *testing.T) {
 		page.edit(func() { page.Checked = run.Names() })
 	}
 	if r.script != nil {
-		if err := checkCut(h); err != nil {
+		if err := errors.Join(checkCut(h), checkProxiesWorked(h)); err != nil {
 			fail(err)
 		}
 	}

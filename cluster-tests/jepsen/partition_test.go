@@ -2,6 +2,7 @@ package jepsen
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -160,6 +161,31 @@ func checkCut(h *history.History) error {
 	}
 	if acknowledged["e1"] > 0 || len(acknowledged) != len(harness.ThreeSites)-1 {
 		return fmt.Errorf("while east was cut off, the nodes have acknowledged these numbers of writes: %v", acknowledged)
+	}
+	return nil
+}
+
+// startProxies starts three proxies. Each knows all nodes, and begins at another.
+func startProxies(c *harness.Cluster) (proxies []*workload.Proxy) {
+	for _, first := range []*harness.Node{c.WaitLeader(c.Voters()...), c.Node("e1"), c.Node("w1")} {
+		addresses := first.HTTP
+		for _, n := range slices.Backward(c.Others(first)) { // the learners, which lag, come next
+			addresses += "," + n.HTTP
+		}
+		process := c.StartProxy("proxy-"+first.Site, "--http-addr", addresses)
+		p := &workload.Proxy{Restart: func() error { return errors.Join(harness.Kill(process), c.Launch(process)) }}
+		p.Name, p.URL, p.Client = process.Name, "http://"+process.HTTP, harness.HTTPClient
+		proxies = append(proxies, p)
+	}
+	return proxies
+}
+
+// checkProxiesWorked verifies that the history has something to check for each kind of request through a proxy.
+func checkProxiesWorked(h *history.History) error {
+	for _, name := range []string{"add", "read", "hold", "kill"} {
+		if !slices.ContainsFunc(h.Ops("proxies"), func(o history.Op) bool { return o.Name == name && o.Outcome == history.Decided }) {
+			return fmt.Errorf("no %q of the proxies has succeeded", name)
+		}
 	}
 	return nil
 }

@@ -318,7 +318,15 @@ func TestTLS_NodeRunsWithoutPlaintextPort(t *testing.T) {
 		t.Errorf("a certificate that stands for a token is of %s", out)
 	}
 
-	// The same holds with HTTP/2.
+	// A proxy gives its callers the rights of its certificate only if it is told to.
+	for lend, want := range map[string]string{"false": "Anonymous", "true": "by certificate"} {
+		p := c.StartProxy("proxy-"+lend, "--lend-token="+lend, "--http-addr", https, "--ca-file", ca, "--client-cert", crt, "--client-key", keyFile)
+		if out, err := holdfast("acl", "token", "read", "self", "--http-addr", p.HTTP); err != nil || !strings.Contains(out, want) {
+			t.Errorf("with --lend-token=%s, a request without a token is of %s (%v)", lend, out, err)
+		}
+	}
+
+	// A certificate also authenticates with HTTP/2.
 	for _, files := range []client.TLS{{CAFile: ca, CertFile: crt, KeyFile: keyFile}, {CAFile: ca}} {
 		conf, err := files.Config()
 		c.Must(err)

@@ -22,5 +22,6 @@ var Guarantees = map[string]string{
 	"backups":    "A restore has exactly the writes up to its point in time; a write that waited is in the journal",
 	"subsets":    "A transaction appears atomically; a read beyond the subset is rejected; nothing outside it is revealed",
 	"sites":      "A remote site serves every local read, also while it is cut off",
+	"proxies":    "Through a proxy that is killed, a write is applied once, reads never go back, and a lock has one holder",
 	"restores":   "A file holds the state at its index; restores are atomic for readers; later writes survive",
 }

@@ -1,4 +1,4 @@
-"""Usage: app.py NAME URL [tuned]
+"""Usage: app.py NAME URL
 
 Writes and watches with python-consul, and prints events as appload.Survivor does.
 """
@@ -6,12 +6,11 @@ import os
 import sys
 import threading
 import time
-from functools import partial
 from urllib.parse import urlsplit
 
 import consul
 
-name, url, tuned = sys.argv[1], urlsplit(sys.argv[2]), "tuned" in sys.argv[3:]
+name, url = sys.argv[1], urlsplit(sys.argv[2])
 
 
 def say(line):
@@ -25,17 +24,14 @@ def put(c, _):
 
 
 def watch(c, index):
-    index, entry = c.kv.get("app/config/n", index=index, wait="5s" if tuned else None)
+    index, entry = c.kv.get("app/config/n", index=index)
     say("watch ok " + entry["Value"].decode())
     return index
 
 
 def repeat(step):
-    c = consul.Consul(url.hostname, url.port, scheme="https", verify=os.environ["HOLDFAST_CA_FILE"])
-    http = c.http.session
-    http.headers["X-Consul-Token"] = os.environ["HOLDFAST_TOKEN"]
-    if tuned:
-        http.request = partial(http.request, timeout=(2, 10))
+    c = consul.Consul(url.hostname, url.port, scheme=url.scheme, verify=os.environ["HOLDFAST_CA_FILE"])
+    c.http.session.headers["X-Consul-Token"] = os.environ["HOLDFAST_TOKEN"]
     state = None
     while True:
         try:
