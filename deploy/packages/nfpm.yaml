@@ -18,6 +18,7 @@ recommends: [ca-certificates]
 contents:
   - {src: "${STAGE}/holdfast", dst: /usr/bin/holdfast, expand: true}
   - {src: "${STAGE}/holdfast.service", dst: /usr/lib/systemd/system/holdfast.service, expand: true}
+  - {src: "${STAGE}/holdfast-proxy.service", dst: /usr/lib/systemd/system/holdfast-proxy.service, expand: true}
   - {src: "${STAGE}/holdfast.yaml", dst: /etc/holdfast/holdfast.yaml, type: config|noreplace, packager: rpm, expand: true}
   # postinstall copies this file to /etc. As a conffile, it would make dpkg ask a question whenever the default changes.
   - {src: "${STAGE}/holdfast.yaml", dst: /usr/share/holdfast/holdfast.yaml, packager: deb, expand: true}

@@ -110,7 +110,7 @@ func (r *release) commonFiles() (all files, err error) {
 	}
 	err = errors.Join(
 		all.add("man", man+"/*"), all.addDocs(os.DirFS("."), r.commit), all.add("monitoring", "deploy/helm/holdfast/monitoring/*"),
-		all.add("", "deploy/packages/holdfast.*"),
+		all.add("", "deploy/packages/holdfast*"),
 	)
 	return all, err
 }
