@@ -3,7 +3,7 @@ set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 PATH=$root/bin:$PATH:$root/bin/tools
 PORT=${EXAMPLE_PORT:-30500} # the first of 50 ports
-N1=127.0.0.1:$PORT N2=127.0.0.1:$((PORT + 1)) EAST=127.0.0.1:$((PORT + 3))
+N1=127.0.0.1:$PORT N2=127.0.0.1:$((PORT + 1)) N3=127.0.0.1:$((PORT + 2)) EAST=127.0.0.1:$((PORT + 3))
 
 # Keep the examples from reaching your own clusters or checking for updates.
 unset "${!HOLDFAST_@}" "${!CONSUL_@}" "${!VAULT_@}" "${!PATRONI_@}" "${!TF_@}" "${!PG@}"
@@ -47,6 +47,7 @@ finish() {
 	rm -rf "$work"
 }
 
+# start_cluster [FLAG...] passes the flags to holdfast dev.
 start_cluster() {
 	[ -x "$root/bin/holdfast" ] || make -s -C "$root" build
 	work=$(mktemp -d /tmp/holdfast-example.XXXXXX) started=
@@ -54,7 +55,8 @@ start_cluster() {
 	cd "$work"
 	trap finish EXIT
 	say "starting a cluster with three voters at the home site, and learners at the sites east and west"
-	background cluster holdfast dev --http-port "$PORT" --raft-port $((PORT + 10))
+	background cluster holdfast dev --http-port "$PORT" --raft-port $((PORT + 10)) "$@"
 	expect '^e1 ' holdfast dev status >/dev/null
+	if [[ $* = *--acl* ]]; then export HOLDFAST_TOKEN=$(expect . sh -c 'cat holdfast-dev/acl-token 2>/dev/null'); fi
 	for node in "$N1" "$N2" "$EAST"; do expect '^Ready +yes' holdfast status --http-addr "$node" >/dev/null; done
 }

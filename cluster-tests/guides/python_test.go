@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
-// TestPythonGuide runs the programs of the guide to Python against a cluster with TLS, ACLs and an edge.
+// TestPythonGuide runs the program of the guide to python-consul against a cluster with TLS, ACLs and an edge.
 func TestPythonGuide(t *testing.T) {
 	long.Skip(t)
 	long.LeaveToSoak(t)
@@ -19,12 +19,12 @@ func TestPythonGuide(t *testing.T) {
 	const nodes, httpsOffset = 6, 100 // of holdfast dev --tls --edges 1
 	first := freePortRange(t, httpsOffset+nodes)
 	t.Parallel()
-	addresses := map[string]string{}
+	addresses := map[string]string{"127.0.0.1:8400": fmt.Sprint("127.0.0.1:", first+httpsOffset-1)}
 	for i := range nodes {
 		addresses[fmt.Sprint("127.0.0.1:", 8500+httpsOffset+i)] = fmt.Sprint("127.0.0.1:", first+httpsOffset+i)
 	}
 	prelude := fmt.Sprintf("export HOLDFAST_HTTP_PORT=%d HOLDFAST_RAFT_PORT=%d\npython3() { %q \"$@\"; }\n", first, first+nodes, python)
-	prelude += fmt.Sprintf("cp -R %q python && cd python && sed -i.old 's/:8605/:%d/' edge.py\n", absolute(t, pythonExamples), first+httpsOffset+5)
+	prelude += fmt.Sprintf("cp -R %q python && cd python\n", absolute(t, pythonExamples))
 	followPage(t, pythonGuideWithFailures(t), prelude, addresses, "bash", "awk")
 }
 

@@ -1,6 +1,5 @@
-"""Connects python-consul so that it sends its token safely, times out, and raises an exception for every failure."""
+"""Connects python-consul so that it sends its token safely, and raises an exception for every failure."""
 import os
-from functools import partial
 from urllib.parse import urlsplit
 
 import consul
@@ -25,5 +24,4 @@ def connect(address=None):
     http = c.http.session
     http.headers["X-Consul-Token"] = os.environ["HOLDFAST_TOKEN"]
     http.hooks["response"].append(check)
-    http.request = partial(http.request, timeout=(2, 10))  # a blocking query needs a shorter wait
     return c
