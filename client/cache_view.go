@@ -131,6 +131,9 @@ func storeRecord(records *recordTree, r command.Record) {
 
 // equals reports whether the view has exactly the given records.
 func (v *CacheView) equals(records *recordTree) bool {
+	if records.Len() != v.Len() {
+		return false
+	}
 	for range (&CacheView{records: records}).Since(v) {
 		return false
 	}

@@ -388,16 +388,20 @@ type request struct {
 	only  *server // if not nil, the only server to try
 }
 
-// accepts reports whether a response with the status is no error. Those that a forwarded request accepts are the same at every
-// node, and may be longer than readError allows.
-func (r *request) accepts(status int) bool {
-	switch status {
-	case http.StatusConflict, http.StatusPreconditionFailed, http.StatusFound, http.StatusNotModified:
-		return r.forwards || status == r.acceptStatus
-	case http.StatusGatewayTimeout:
-		return r.forwards && r.write // The write is committed.
+// accepts reports whether a response is no error. A forwarded request also accepts a node's results that have another status,
+// such as a failed transaction or a committed write whose wait has timed out. They may be longer than readError allows.
+func (r *request) accepts(status int, meta func() Meta) bool {
+	switch {
+	case status < http.StatusMultipleChoices, status == r.acceptStatus:
+		return true
+	case !r.forwards:
+		return false
+	case status == http.StatusFound:
+		return r.path == "/"
+	case status == http.StatusGatewayTimeout:
+		return r.write && meta().Index > 0
 	}
-	return status < http.StatusMultipleChoices || status == r.acceptStatus
+	return slices.Contains([]int{http.StatusNotModified, http.StatusConflict, http.StatusPreconditionFailed}, status) && meta().fromNode()
 }
 
 // upload is a request body that can be read only once.
@@ -641,6 +645,9 @@ func (c *Client) tryAll(ctx context.Context, r request, v any) (responseInfo, er
 
 		meta := res.meta
 		if deliver, ok := v.(answerFunc); ok {
+			if r.isUnder("/v1/kv") && r.method != http.MethodOptions && !meta.fromNode() {
+				return true, foreignError(s, res.Response(), "no X-Consul-Index header")
+			}
 			deliver(res.Answer)
 		} else if err := decode(res.responseInfo, res.Body, v); err != nil {
 			if meta.fromNode() { // The node may have executed the request.
@@ -723,7 +730,7 @@ func (c *Client) sendOnce(ctx context.Context, s server, r request, dog *watchdo
 		return nil, wrote.Load(), withoutURL(err)
 	}
 
-	if !r.accepts(res.StatusCode) {
+	if !r.accepts(res.StatusCode, func() Meta { return parseMeta(s, res.Header) }) {
 		c.learnSite(parseMeta(s, res.Header))
 		err = readError(s, res)
 		_ = res.Body.Close()

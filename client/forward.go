@@ -33,7 +33,7 @@ const (
 func (c *Client) As(token, rootSite string) (*Client, error) {
 	cfg := c.cfg
 	cfg.RootSite = cmp.Or(rootSite, cfg.RootSite)
-	if token != "" {
+	if strings.TrimSpace(token) != "" { // New would trim it to no token, which has the rights of the client certificate.
 		cfg.Token, cfg.TokenFile, cfg.Login, cfg.AllowServer = token, "", nil, nil
 	}
 	other, err := New(cfg)
@@ -54,7 +54,7 @@ func (c *Client) As(token, rootSite string) (*Client, error) {
 func (c *Client) Forward(w http.ResponseWriter, in *http.Request) error {
 	r, isShort := forwardedRequest(in)
 	accept := in.Header.Get("Accept")
-	isStream := r.isUnder("/v1/changes") && (r.query.isOn("stream") || strings.Contains(accept, "text/event-stream"))
+	isStream := r.isUnder("/v1/changes") && (relay.IsOn(in.URL.Query(), "stream") || strings.Contains(accept, "text/event-stream"))
 	if isStream && in.Method == http.MethodGet {
 		return c.forwardStream(w, in, r)
 	}
@@ -97,8 +97,8 @@ func forwardedRequest(in *http.Request) (r request, isShort bool) {
 	}
 
 	isRead := slices.Contains([]string{http.MethodGet, http.MethodHead, http.MethodOptions}, in.Method)
-	r.write = !isRead && !r.isUnder("/v1/session/renew", "/v1/session/destroy", "/v1/session/revoke")
-	// Only the response to a transaction that writes nothing states a revision that it has read.
+	r.write = !isRead && !r.isUnder("/v1/session/renew")
+	// A transaction that writes gets no Meta.Applied, so tryMonotonic never repeats it.
 	r.reads = r.isUnder("/v1/txn") || (isRead && r.isUnder("/v1/kv", "/v1/history", "/v1/changes", "/v1/session", "/v1/locks", "/v1/bulk", "/v1/search"))
 	r.defaultMode = r.reads && isDefaultMode(r.query) && r.header["X-Holdfast-Min-Index"] == nil
 	if r.write && r.isUnder("/v1/replica", "/v1/operator/promote-site", "/v1/operator/recovery") {
@@ -142,7 +142,7 @@ func (c *Client) forwardShort(w http.ResponseWriter, in *http.Request, r request
 	}
 	r.noteWait()
 	deliver := answerFunc(func(a multiplex.Answer) { writeAnswer(w, in, a) })
-	if !r.write || r.idempotencyKey != "" || !r.isUnder("/v1/kv", "/v1/txn", "/v1/deploy", "/v1/session/create") {
+	if !r.write || r.idempotencyKey != "" || !r.isUnder("/v1/kv", "/v1/txn", "/v1/deploy", "/v1/session") {
 		_, err := c.do(in.Context(), r, deliver)
 		return err
 	}
@@ -150,7 +150,7 @@ func (c *Client) forwardShort(w http.ResponseWriter, in *http.Request, r request
 	once := r
 	once.idempotencyKey, once.isBrief = newIdempotencyKey(), r.wait == 0 && len(r.body) <= maxBriefBody
 	_, err := c.do(in.Context(), once, deliver)
-	if errors.Is(err, command.ErrOnceFull) { // A node would accept the write, which is then sent only once.
+	if errors.Is(err, command.ErrOnceFull) { // Send the write without a key, and so without retries.
 		_, err = c.do(in.Context(), r, deliver)
 	}
 	return err
@@ -180,7 +180,7 @@ func (r *request) noteWait() {
 func (c *Client) forwardLong(w http.ResponseWriter, in *http.Request, r request) error {
 	_ = http.NewResponseController(w).EnableFullDuplex() // An import reports its progress during the upload.
 	begun := false
-	err := c.doLong(in.Context(), r, func(_ server, res *http.Response) error {
+	err := c.doLong(in.Context(), r, func(s server, res *http.Response) error {
 		if res.StatusCode >= http.StatusBadRequest {
 			a, err := multiplex.ReadAnswer(res, nil)
 			if err == nil {
@@ -191,6 +191,10 @@ func (c *Client) forwardLong(w http.ResponseWriter, in *http.Request, r request)
 		begun = true
 		writeHead(w, res.StatusCode, multiplex.FieldsOf(res.Header))
 		_, err := io.Copy(flushingWriter{w}, res.Body)
+		if r.write && r.isUnder("/v1/bulk", "/v1/undo", "/v1/copy", "/v1/move") { // Their revisions are only in the body.
+			meta, _ := c.readHeaders(in.Context(), s, getRequest("/v1/replica/status")) // An error has no revision.
+			c.seen.note(meta.Applied)
+		}
 		return err
 	})
 	if err != nil && begun {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/httpwire/heartbeat"
 	"github.com/holdfast-db/holdfast/internal/httpwire/multiplex"
 )
 
@@ -21,13 +22,13 @@ var (
 // forwardStream passes on the events of a stream of changes, which a watcher resumes at other nodes.
 func (c *Client) forwardStream(w http.ResponseWriter, in *http.Request, r request) error {
 	r.follows, r.accept, r.lastEventID = true, "text/event-stream, "+acceptJSON, in.Header.Get("Last-Event-Id")
-	out := &streamRelay{w: w}
+	out := &streamRelay{w: w, seen: c.seen}
 	prefix := strings.TrimPrefix(strings.TrimPrefix(r.path, "/v1/changes"), "/")
 	err := (&watcher{c: c, prefix: prefix, request: r, relay: out}).runAsTracker(in.Context())
 	switch {
 	case !out.begun:
 		return err
-	case errors.Is(err, command.ErrTooStale):
+	case errors.Is(err, command.ErrTooStale) && in.Header[heartbeat.HeaderIfStranded] == nil: // The Go client would take it for a change.
 		_, _ = fmt.Fprintf(w, "event: error\ndata: %s\n\n", errorAnswer(err).Body) // The caller may be gone.
 	case err != errLastEvent:
 		panic(http.ErrAbortHandler)
@@ -38,6 +39,7 @@ func (c *Client) forwardStream(w http.ResponseWriter, in *http.Request, r reques
 // streamRelay joins the streams of several nodes into one response.
 type streamRelay struct {
 	w                      http.ResponseWriter
+	seen                   *revisionTracker
 	begun                  bool
 	cluster, rules, subset string // as the caller knows them
 	lastEvent              time.Time
@@ -61,6 +63,12 @@ func (s *streamRelay) pass(r *eventReader) error {
 	s.lastEvent = time.Now()
 	if rules, ok := strings.CutPrefix(r.comment, "rules "); ok {
 		s.rules = rules
+	}
+	switch Op(r.name) {
+	case OpPut, OpDelete, OpLock, OpUnlock, OpSync:
+		revision, _, _ := strings.Cut(r.id, "@")
+		revision, _, _ = strings.Cut(revision, ".")
+		s.seen.note(number(revision))
 	}
 	if _, err := s.w.Write(r.raw); err != nil {
 		return err

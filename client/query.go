@@ -5,8 +5,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/holdfast-db/holdfast/internal/httpwire/relay"
 )
 
 // query is an encoded query string whose parameters are sorted by name. It replaces url.Values,
@@ -85,6 +83,3 @@ func (q query) Get(name string) string {
 	values, _ := url.ParseQuery(string(q)) // The node reports an invalid parameter.
 	return values.Get(name)
 }
-
-// isOn reports whether a switch is given, and not turned off.
-func (q query) isOn(name string) bool { return q.Has(name) && !relay.MeansFalse(q.Get(name)) }

@@ -206,7 +206,7 @@ func (c *Client) fetchOnce(ctx context.Context, s server, r request, buf []byte)
 		return m.ctx, m.stop
 	}
 	a, sent, err := pool.Do(ctx, &ask, monitor, plain)
-	if err == nil && !r.accepts(a.Status) {
+	if err == nil && !r.accepts(a.Status, func() Meta { return parseFields(s, a.Fields).meta }) {
 		res := a.Response()
 		c.learnSite(parseMeta(s, res.Header))
 		err = readError(s, res)

@@ -75,7 +75,7 @@ func (l *memtable) truncate(n int, replaced []*schema.Change) {
 	l.history = l.history[:n]
 }
 
-// undrain follows a change after which key may exist.
+// undrain resets drained if a changed key lies in the range that scans would skip.
 func (l *memtable) undrain(key string) {
 	if key <= l.drained && strings.HasPrefix(key, l.queue) {
 		l.drained = ""

@@ -324,6 +324,9 @@ func TestTLS_NodeRunsWithoutPlaintextPort(t *testing.T) {
 		if out, err := holdfast("acl", "token", "read", "self", "--http-addr", p.HTTP); err != nil || !strings.Contains(out, want) {
 			t.Errorf("with --lend-token=%s, a request without a token is of %s (%v)", lend, out, err)
 		}
+		if _, body, _ := harness.Get(t.Context(), p, "/v1/acl/token/self?token=+"); !strings.Contains(string(body), want) {
+			t.Errorf("with --lend-token=%s, a request with a blank token is of %s", lend, body)
+		}
 	}
 
 	// A certificate also authenticates with HTTP/2.

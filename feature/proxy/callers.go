@@ -13,7 +13,7 @@ import (
 // maxCallers limits the clients that the proxy keeps. The requests of one that is dropped continue.
 const maxCallers = 1024
 
-// caller is all that decides what a request may see.
+// caller holds the token of a request, and the site that {site} stands for in it.
 type caller struct{ token, rootSite string }
 
 // callers keeps a client for each caller, so that no connection, cache or watch serves two of them.

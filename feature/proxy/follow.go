@@ -14,7 +14,7 @@ type followLine struct {
 	Index uint64
 	// Changes has nil for a key that was deleted.
 	Changes map[string]*entry
-	// Staleness is in milliseconds. FreshAsOf is the Unix time in milliseconds that was so long ago, or 0 if that is unknown.
+	// FreshAsOf is the Unix time of sending minus Staleness, or 0 if that is unknown. Both are in milliseconds.
 	Staleness, FreshAsOf int64
 	// Error says why the proxy cannot update the keys.
 	Error string `json:",omitempty"`
@@ -33,11 +33,10 @@ func follow(w nethttp.ResponseWriter, r *nethttp.Request, c *client.Client, pref
 	if err != nil {
 		return err
 	}
-	// A cache would retry its first load for ever. Later failures do not concern that context.
+	// A cache would retry its first load for ever. OnError cancels only that load.
 	loading, giveUp := context.WithCancelCause(r.Context())
 	defer giveUp(nil)
-	partial := q.Has("partial") && !relay.MeansFalse(q.Get("partial"))
-	cache, err := c.Cache(loading, prefix, client.CacheOptions{Partial: partial, OnError: giveUp})
+	cache, err := c.Cache(loading, prefix, client.CacheOptions{Partial: relay.IsOn(q, "partial"), OnError: giveUp})
 	if err != nil && loading.Err() != nil {
 		return context.Cause(loading)
 	} else if err != nil {

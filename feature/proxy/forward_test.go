@@ -3,6 +3,7 @@ package proxy_test
 import (
 	"fmt"
 	"maps"
+	"net/http"
 	"regexp"
 	"slices"
 	"strconv"
@@ -226,6 +227,7 @@ func TestProxy_KeepsServingAtAnEdgeThatIsCutOff(t *testing.T) {
 		index := s.do("PUT", "/v1/kv/key", "old").header.Get("X-Consul-Index")
 		waiting := s.inBackground("/v1/kv/key?raw&index=" + index)
 		changes, bounded := s.stream("GET", "/v1/changes/?stream"), s.stream("GET", "/v1/changes/?stream&max_stale=8s")
+		ofGoClient := s.stream("GET", "/v1/changes/?stream&max_stale=8s", "X-Holdfast-If-Stranded", "wait")
 		w.Cut([]*agenttest.Host{edge, s.host}, w.Voters)
 
 		var waited time.Duration // After the stream with max_stale has failed, a read may try the voter first.
@@ -240,6 +242,9 @@ func TestProxy_KeepsServingAtAnEdgeThatIsCutOff(t *testing.T) {
 		}
 		if !bounded.hasEnded() || !regexp.MustCompile(`event: error\ndata: {"error":"too_stale"`).MatchString(bounded.String()) {
 			t.Errorf("the stream with max_stale has:\n%s", bounded)
+		}
+		if !ofGoClient.hasEnded() || strings.Contains(ofGoClient.String(), "event:") {
+			t.Errorf("the stream of a Go client has:\n%s", ofGoClient)
 		}
 		w.Heal()
 		n.Put("key", "new")
@@ -266,6 +271,49 @@ func TestProxy_ReadsNeverGoBackForAnyToken(t *testing.T) {
 		w.AwaitConnected(west)
 		s.expect(s.do("GET", "/v1/kv/key?raw", ""), 200, "new")
 	})
+}
+
+func TestProxy_ReadsIncludeStreamsAndImports(t *testing.T) {
+	for name, learn := range map[string]func(s *site){
+		"stream": func(s *site) {
+			changes := s.stream("GET", "/v1/changes/?stream")
+			s.Voters[0].Put("key", "new")
+			s.Within(time.Second, "the stream has the change", func() bool { return strings.Contains(changes.String(), "event: put") })
+			changes.close()
+		},
+		"import": func(s *site) { s.expect(s.do("PUT", "/v1/bulk/", `{"key":"key","value":"bmV3"}`), 200, "Index") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			agenttest.Simulate(t, func(w *agenttest.World) {
+				n := w.StartHome(1)
+				s := startProxy(w, "app", n, w.StartLearner("east"))
+				defer s.stop()
+				n.Put("key", "old", client.Await("all", 0))
+				w.CutOff("east")
+				learn(s)
+				n.KillProcess()
+				s.expect(s.do("GET", "/v1/kv/key?raw", ""), 500, "No cluster leader")
+			})
+		})
+	}
+}
+
+func TestProxy_SkipsServersThatAreNoNodes(t *testing.T) {
+	for _, status := range []int{200, 302, 409, 504} {
+		t.Run(strconv.Itoa(status), func(t *testing.T) {
+			agenttest.Simulate(t, func(w *agenttest.World) {
+				n, other := w.StartHome(1), &agenttest.Host{Config: agent.Config{HTTP: "other:80"}}
+				l, err := w.Net.AddHost("other", "").Begin().Listen(other.Config.HTTP)
+				w.Must(err)
+				server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(status) })}
+				defer server.Close()
+				go server.Serve(l)
+				s := startProxy(w, "app", other, n)
+				defer s.stop()
+				s.expect(s.do("PUT", "/v1/kv/count?incr=1", ""), 200, "1")
+			})
+		})
+	}
 }
 
 func TestProxy_FailsInBoundedTimeWithoutNodes(t *testing.T) {
@@ -298,13 +346,21 @@ func TestProxy_KeepsCallersApart(t *testing.T) {
 		n := w.StartHomeWithACLs()
 		s := startProxy(w, "app", n)
 		defer s.stop()
+		policy, _, err := n.KV().PutPolicy(w.Ctx, client.Policy{Name: "narrow", Rules: `key_prefix "open" { policy = "read" }`})
+		w.Must(err)
+		narrow, _, err := n.KV().PutToken(w.Ctx, client.Token{Policies: []client.Link{{ID: policy.ID}}})
+		w.Must(err)
+		s.expect(s.do("GET", "/v1/proxy/follow/", "", "X-Consul-Token", narrow.SecretID), 403, "may not read all keys")
+		partial := s.stream("GET", "/v1/proxy/follow/?partial", "X-Consul-Token", narrow.SecretID)
 		other := n.CreateToken("other")
 		as := []string{"X-Consul-Token", other.SecretID}
 		mine, theirs := s.stream("GET", "/v1/proxy/follow/"), s.stream("GET", "/v1/proxy/follow/", as...)
 		theirChanges := s.stream("GET", "/v1/changes/?stream", as...)
-		_, err := n.KV().DeleteToken(w.Ctx, other.AccessorID)
+		_, err = n.KV().DeleteToken(w.Ctx, other.AccessorID)
 		w.Must(err)
 		n.Put("secret", "1")
+		n.Put("open", "2")
+		s.awaitKeys(partial, map[string]string{"open": "2"})
 
 		w.Within(5*time.Second, "only the valid token follows", func() bool {
 			return strings.Contains(mine.String(), "secret") && theirs.hasEnded() && theirChanges.hasEnded()

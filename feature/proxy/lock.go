@@ -60,7 +60,7 @@ func lockOptions(w nethttp.ResponseWriter, r *nethttp.Request) (o client.LockOpt
 	if err != nil {
 		return o, err
 	}
-	o = client.LockOptions{Name: "holdfast proxy", Try: q.Has("try") && !relay.MeansFalse(q.Get("try"))}
+	o = client.LockOptions{Name: "holdfast proxy", Try: relay.IsOn(q, "try")}
 	o.TTL, err = duration(q, "ttl")
 	if q.Has("lock_delay") && err == nil {
 		o.LockDelay = new(time.Duration)
@@ -92,23 +92,22 @@ func duration(q url.Values, name string) (time.Duration, error) {
 
 // acquire waits for the lock. It sends lines meanwhile, and reports whether it has.
 func acquire(ctx context.Context, w nethttp.ResponseWriter, c *client.Client, key string, o client.LockOptions) (lock *client.Lock, begun bool, err error) {
+	if o.Try { // Its caller needs the result as the status.
+		if lock, err = c.Lock(ctx, key, o); errors.Is(err, client.ErrLockHeld) {
+			err = &client.Error{Status: nethttp.StatusConflict, Code: command.ErrKeyLocked.Code, Message: err.Error(), Hint: "omit try to wait for it"}
+		}
+		return lock, false, err
+	}
 	decided := make(chan struct{})
 	go func() {
 		defer close(decided)
 		lock, err = c.Lock(ctx, key, o)
-		if errors.Is(err, client.ErrLockHeld) {
-			err = &client.Error{Status: nethttp.StatusConflict, Code: command.ErrKeyLocked.Code, Message: err.Error(), Hint: "omit try to wait for it"}
-		}
 	}()
-	var ticks <-chan time.Time
-	if !o.Try { // Its caller needs the result as the status.
-		ticks = time.Tick(lineInterval)
-	}
 	for {
 		select {
 		case <-decided:
 			return lock, begun, err
-		case <-ticks:
+		case <-time.After(lineInterval):
 			begun = true
 			_ = sendLine(w, lockLine{}) // A failure cancels ctx.
 		}

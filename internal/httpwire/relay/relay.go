@@ -3,6 +3,7 @@ package relay
 
 import (
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -12,7 +13,8 @@ import (
 // second would fill their store. So the first attempt asks for BriefRetention. A retry asks for the usual time, because the
 // first attempt may still be waiting at a frozen node.
 const (
-	// HeaderRetention is a field of a request. Its value is Brief or Usual.
+	// HeaderRetention is a field of a request. Its value is Brief or Usual. Usual keeps a request off the multiplexed
+	// connections, whose header says Brief.
 	HeaderRetention = "X-Holdfast-Retention"
 	Brief, Usual    = "brief", "usual"
 	BriefRetention  = 30 * time.Second
@@ -47,3 +49,6 @@ func MeansFalse(value string) bool {
 	}
 	return false
 }
+
+// IsOn reports whether a switch is given, and not turned off.
+func IsOn(q url.Values, name string) bool { return q.Has(name) && !MeansFalse(q.Get(name)) }

@@ -1,6 +1,7 @@
 package proxycmd_test
 
 import (
+	"fmt"
 	"io"
 	"net/http"
 	"os"
@@ -51,6 +52,38 @@ func TestProxy_LendsItsTokenOnlyWithTheFlag(t *testing.T) {
 				t.Fatalf("%+v got %d", c, got)
 			}
 		}
+	}
+}
+
+// Tests in virtual time cannot use multiplexed connections.
+func TestProxy_RespondsAsANodeDoesOverSharedConnections(t *testing.T) {
+	node, management := clitest.StartBootstrapped(t)
+	clitest.Put(t, "key", "value")
+	address := start(t)
+	send := func(to, method, target, body, token string) string {
+		r, _ := http.NewRequest(method, "http://"+to+"/v1/"+target, strings.NewReader(body))
+		r.Header.Set("X-Consul-Token", token)
+		res, err := http.DefaultClient.Do(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer res.Body.Close()
+		text, err := io.ReadAll(res.Body)
+		return fmt.Sprint(res.Status, res.Header["Content-Type"], string(text), err)
+	}
+	for range 20 {
+		for _, r := range [][4]string{
+			{"GET", "kv/key", "", management}, {"GET", "kv/none", "", management}, {"GET", "kv/key", "", ""}, {"PUT", "kv/key", "", ""},
+			{"PUT", "kv/key?cas=1&strict", "x", management}, {"PUT", "txn", `[{"KV":{"Verb":"get","Key":"none"}}]`, management},
+			{"PUT", "kv/key?acquire=none", "x", management},
+		} {
+			if got, want := send(address, r[0], r[1], r[2], r[3]), send(node.Config.HTTP, r[0], r[1], r[2], r[3]); got != want {
+				t.Fatalf("%q:\n got %s\nwant %s", r, got, want)
+			}
+		}
+	}
+	if got := send(address, "PUT", "kv/key", strings.Repeat("x", 33<<20), management); !strings.HasPrefix(got, "413") {
+		t.Errorf("a huge value got %.200s", got)
 	}
 }
 
