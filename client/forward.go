@@ -192,7 +192,9 @@ func (c *Client) forwardLong(w http.ResponseWriter, in *http.Request, r request)
 		writeHead(w, res.StatusCode, multiplex.FieldsOf(res.Header))
 		_, err := io.Copy(flushingWriter{w}, res.Body)
 		if r.write && r.isUnder("/v1/bulk", "/v1/undo", "/v1/copy", "/v1/move") { // Their revisions are only in the body.
-			meta, _ := c.readHeaders(in.Context(), s, getRequest("/v1/replica/status")) // An error has no revision.
+			probe := revisionProbe(r)
+			probe.query.Set("held", "")
+			meta, _ := c.readHeaders(in.Context(), s, probe) // An error has no revision.
 			c.seen.note(meta.Applied)
 		}
 		return err
@@ -206,7 +208,8 @@ func (c *Client) forwardLong(w http.ResponseWriter, in *http.Request, r request)
 // leaveIfStale looks for a fresher node in the background if a forwarded read of keys was served by a stale one.
 func (c *Client) leaveIfStale(r *request, m Meta) {
 	key, isKey := strings.CutPrefix(r.path, "/v1/kv/")
-	if !isKey || !r.reads || (!m.isStale() && !m.stranded) || !c.searching.CompareAndSwap(false, true) {
+	isBehind := r.reads && (m.isStale() || m.stranded)
+	if !isKey || !isBehind || !c.searching.CompareAndSwap(false, true) {
 		return
 	}
 	f := c.newTracker(key, r.query)

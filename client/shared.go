@@ -181,7 +181,8 @@ func (c *Client) fetchOnce(ctx context.Context, s server, r request, buf []byte)
 
 	pool := c.shared.pool(&s, r.forwards, c.tokenFor(&r), c.expectedRootSite(&s))
 	bulky := r.largeResponse || r.stream != nil
-	if pool == nil || s.conns != nil || bulky || r.header != nil || effectsOf(ctx, &r) != nil {
+	hasOwnFields := r.header != nil || effectsOf(ctx, &r) != nil
+	if pool == nil || s.conns != nil || bulky || hasOwnFields {
 		return plain()
 	}
 

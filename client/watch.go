@@ -218,7 +218,8 @@ func (w *watcher) follow(ctx context.Context, s server) error {
 	}
 
 	if w.relay != nil {
-		if w.ended = w.relay.begin(res); w.ended != nil {
+		w.ended = w.relay.begin(res)
+		if w.ended != nil {
 			return nil
 		}
 	}
@@ -263,7 +264,8 @@ func (w *watcher) follow(ctx context.Context, s server) error {
 		case w.relay != nil:
 			dog.timer.Stop()
 			w.events++
-			if w.ended = w.relay.pass(&r); w.ended != nil {
+			w.ended = w.relay.pass(&r)
+			if w.ended != nil {
 				return nil
 			}
 			dog.reset()

@@ -128,8 +128,8 @@ func TestProxy_HidesAFailoverFromAllRequests(t *testing.T) {
 
 				voters[1].Expect("count", fmt.Sprint(added.Load()))
 				voters[1].Put("late", "here")
-				if r := <-woken; name != "stopped" { // A node that stops responds to its blocking queries.
-					s.expect(r, 200, "here")
+				if name != "stopped" { // A node that stops responds to its blocking queries.
+					s.expect(<-woken, 200, "here")
 				}
 				if r := <-idle; r.status != 200 || r.took > 22*time.Second || (name != "stopped" && r.took < 20*time.Second) {
 					t.Errorf("a query with a wait of 20 s got %d after %v", r.status, r.took)
