@@ -25,6 +25,9 @@ type attempts struct {
 	later      []laterAttempt
 	reconnects int
 	detour     detour
+	// refused is set if a stranded node has refused the request. That node still serves local reads, so it stays
+	// the current one until another has served the request.
+	refused bool
 
 	// A default read that was withheld from a learner is served by a node without a leader instead.
 	mayBeStale, withheld bool
@@ -90,6 +93,13 @@ func (a *attempts) takeLater(ctx context.Context) server {
 	return next.server
 }
 
+// served follows the attempt that has ended the request with a result.
+func (a *attempts) served(s server) {
+	if a.refused {
+		a.c.startAt(s)
+	}
+}
+
 // failed moves the client away from a server whose attempt has failed, and decides whether the request returns to it.
 func (a *attempts) failed(s server, err error) {
 	if s.conns != nil {
@@ -98,10 +108,13 @@ func (a *attempts) failed(s server, err error) {
 	if isHang(err) {
 		a.c.startAt(s) // The current server may be one that refuses only this request.
 	}
-	a.c.skipServer(s)
-
 	apiErr, responded := errors.AsType[*Error](err)
 	noLeader := errors.Is(err, command.ErrNoLeader)
+	refused := responded && noLeader && apiErr.stranded
+	if a.refused = a.refused || refused; !refused {
+		a.c.skipServer(s)
+	}
+
 	_, withheld := errors.AsType[withheldError](err)
 	dial, ok := errors.AsType[*net.OpError](err)
 	undialed := ok && dial.Op == "dial" // On a congested link, open connections still work.
@@ -120,7 +133,7 @@ func (a *attempts) failed(s server, err error) {
 	_, broken := errors.AsType[connectionError](err)
 	closed := errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) // as by a load balancer that has dropped the node
 	switch {
-	case errors.Is(err, errStranded), responded && noLeader && apiErr.stranded && s.policy.mayRefuse:
+	case errors.Is(err, errStranded), refused && s.policy.mayRefuse:
 		// The request waits for a leader at only one node of a name, after it has tried the others.
 		a.later = slices.DeleteFunc(a.later, func(l laterAttempt) bool { return l.stranded && l.address == s.address })
 		a.later = append(a.later, laterAttempt{s, true})

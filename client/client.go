@@ -138,6 +138,8 @@ type Client struct {
 	rootSite rootSite
 	cluster  followedCluster
 	watches  watchGroups
+	// settled is when current last changed, or returnIfDue last looked. It is nil before the first change.
+	settled atomic.Pointer[time.Time]
 	// searching is set during a search of leaveIfStale, and the pause after it.
 	searching atomic.Bool
 	// endpoints maps a serverID to its *endpoint.

@@ -122,6 +122,7 @@ func (c *Client) tryEach(ctx context.Context, r request, try func(server) (sent 
 			return r.write && sent, err
 		})
 		if err == nil {
+			plan.served(s)
 			return nil
 		}
 
@@ -146,6 +147,7 @@ func (c *Client) tryEach(ctx context.Context, r request, try func(server) (sent 
 			continue
 		}
 		if fromNode && (failed == final || r.scope != anyServer) {
+			plan.served(s)
 			return err
 		}
 		if fromNode && apiErr.local {

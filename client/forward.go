@@ -192,9 +192,7 @@ func (c *Client) forwardLong(w http.ResponseWriter, in *http.Request, r request)
 		writeHead(w, res.StatusCode, multiplex.FieldsOf(res.Header))
 		_, err := io.Copy(flushingWriter{w}, res.Body)
 		if r.write && r.isUnder("/v1/bulk", "/v1/undo", "/v1/copy", "/v1/move") { // Their revisions are only in the body.
-			probe := revisionProbe(r)
-			probe.query.Set("held", "")
-			meta, _ := c.readHeaders(in.Context(), s, probe) // An error has no revision.
+			meta, _ := c.readHeaders(in.Context(), s, heldProbe(r)) // An error has no revision.
 			c.seen.note(meta.Applied)
 		}
 		return err

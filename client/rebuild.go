@@ -71,6 +71,13 @@ func revisionProbe(r request) request {
 	return probe
 }
 
+// heldProbe is like revisionProbe, but also succeeds at an edge that holds only some keys.
+func heldProbe(r request) request {
+	probe := revisionProbe(r)
+	probe.query.Set("held", "")
+	return probe
+}
+
 // rebuildGap is half of the number of revisions that a rebuild or a promotion skips at least.
 const rebuildGap = 1 << 31
 

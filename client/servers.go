@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/holdfast-db/holdfast/internal/httpwire/route"
 	"github.com/holdfast-db/holdfast/internal/util/netdial"
@@ -118,7 +119,7 @@ func (c *Client) storeServers(list []server, current server) {
 func (c *Client) skipServer(s server) {
 	servers, at := *c.servers.Load(), c.current.Load()
 	if n := int64(len(servers)); n > 1 && servers[at%n].is(s) && c.current.CompareAndSwap(at, (at+1)%n) {
-		c.moved.Notify()
+		c.noteMove()
 	}
 }
 
@@ -126,6 +127,11 @@ func (c *Client) skipServer(s server) {
 func (c *Client) startAt(s server) {
 	at := int64(slices.IndexFunc(*c.servers.Load(), s.is))
 	if at >= 0 && c.current.Swap(at) != at {
-		c.moved.Notify()
+		c.noteMove()
 	}
+}
+
+func (c *Client) noteMove() {
+	c.settled.Store(new(time.Now()))
+	c.moved.Notify()
 }

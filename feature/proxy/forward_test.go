@@ -253,6 +253,53 @@ func TestProxy_KeepsServingAtAnEdgeThatIsCutOff(t *testing.T) {
 	})
 }
 
+func TestProxy_ReturnsToItsOwnSite(t *testing.T) {
+	agenttest.Simulate(t, func(w *agenttest.World) {
+		w.StartHome(3)
+		voters, edge := leaderFirst(w), w.StartEdge("shop")
+		shop, home := startProxy(w, "till", edge, voters[0]), startProxy(w, "app", voters[1], voters[2])
+		defer shop.stop()
+		defer home.stop()
+		node := func(s *site) string { return s.do("GET", "/v1/kv/key", "").header.Get("X-Holdfast-Node") }
+		staysAt := func(s *site, h *agenttest.Host) {
+			agenttest.Throughout(time.Minute, time.Second, func() {
+				if got := node(s); got != h.Name {
+					t.Fatalf("%s has responded, want %s", got, h.Name)
+				}
+			})
+		}
+
+		w.Cut([]*agenttest.Host{edge, voters[1]}, []*agenttest.Host{voters[0], voters[2]})
+		w.Within(time.Minute, "the proxies leave their nodes", func() bool { return node(shop) == voters[0].Name && node(home) == voters[2].Name })
+		staysAt(shop, voters[0])
+		w.Heal()
+		w.Within(time.Minute, "the proxy is back at the edge", func() bool { return node(shop) == edge.Name })
+		staysAt(home, voters[2]) // Its site is the same.
+	})
+}
+
+func TestProxy_ReadsAtACutOffSiteDoNotWaitForWrites(t *testing.T) {
+	agenttest.Simulate(t, func(w *agenttest.World) {
+		n := w.StartHome(1)
+		edge := w.StartEdge("shop")
+		s := startProxy(w, "app", edge, n)
+		defer s.stop()
+		s.do("PUT", "/v1/kv/key", "value")
+		w.Cut([]*agenttest.Host{edge, s.host}, w.Voters)
+		time.Sleep(time.Minute) // virtual
+		s.do("PUT", "/v1/kv/key", "finds the dead connections")
+
+		refused := make(chan response)
+		go func() { refused <- s.do("PUT", "/v1/kv/key", "refused") }()
+		agenttest.Throughout(10*time.Second, 100*time.Millisecond, func() {
+			if r := s.do("GET", "/v1/kv/key", ""); r.status != 200 || r.took > 10*time.Millisecond {
+				t.Errorf("got %d after %v", r.status, r.took)
+			}
+		})
+		s.expect(<-refused, 500, "No cluster leader")
+	})
+}
+
 func TestProxy_ReadsNeverGoBackForAnyToken(t *testing.T) {
 	agenttest.Simulate(t, func(w *agenttest.World) {
 		n := w.StartHome(1)
@@ -264,7 +311,7 @@ func TestProxy_ReadsNeverGoBackForAnyToken(t *testing.T) {
 		s.expect(s.do("PUT", "/v1/kv/key", "new", "X-Consul-Token", "first"), 200, "true")
 		east.KillProcess()
 
-		s.expect(s.do("GET", "/v1/kv/key?raw", "", "X-Consul-Token", "second"), 500, "No cluster leader")
+		s.expect(s.do("GET", "/v1/kv/key?raw", "", "X-Consul-Token", "second"), 500, "No cluster leader (the read needed the leader")
 		s.expect(s.do("PUT", "/v1/txn", `[{"KV":{"Verb":"get","Key":"key"}}]`), 500, "No cluster leader")
 		s.expect(s.do("GET", "/v1/kv/key?raw&stale", ""), 200, "old")
 		w.Heal()

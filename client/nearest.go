@@ -1,0 +1,31 @@
+package client
+
+import (
+	"context"
+	"time"
+)
+
+// returnIfDue looks in the background whether the client can go back from the site of m to one that comes earlier in its
+// list. A client that stayed at a distant site would lose its default reads in the next partition, because it would have
+// seen revisions that its own site lacks.
+func (c *Client) returnIfDue(r *request, m Meta) {
+	servers, at, last := *c.servers.Load(), int(c.current.Load()), c.settled.Load()
+	isCurrent := at > 0 && at < len(servers) && servers[at].serverID == serverID{m.Address, m.nth}
+	if !isCurrent || m.Site == "" || last == nil || time.Since(*last) < checkInterval || !c.settled.CompareAndSwap(last, new(time.Now())) {
+		return
+	}
+	probe := heldProbe(*r)
+	go func() {
+		for _, s := range servers[:at] {
+			ctx, cancel := context.WithTimeout(context.Background(), readyTimeout)
+			other, _ := c.readHeaders(ctx, s, probe) // An error knows no leader.
+			cancel()
+			isFresh := other.KnownLeader && !other.isStale() && !other.stranded
+			isReplaced := other.Applied+rebuildGap < c.seen.revision.Load() || c.cluster.skips(s) // as after a promotion
+			if isFresh && !isReplaced && other.Site != m.Site {
+				c.startAt(s)
+				return
+			}
+		}
+	}()
+}
