@@ -53,7 +53,7 @@ func (access *Access) knows(host string) bool {
 
 func errUnknownHost(host string) *Problem {
 	p := Forbidden(fmt.Sprintf("%.253q is not a known host name of this node", host),
-		"use the node's IP address, or add the name to the node's --http-names")
+		"use an IP address, or add the name to --http-names of the node or of holdfast proxy")
 	p.local, p.HintInText = true, true
 	return p
 }

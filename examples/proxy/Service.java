@@ -2,7 +2,7 @@ import com.google.gson.*;
 import java.net.http.*;
 class Service {
   static HttpClient http = HttpClient.newHttpClient();
-  static java.util.Map<String, JsonElement> config = java.util.Collections.synchronizedMap(new java.util.HashMap<>());
+  static java.util.Map<String, JsonElement> config = new java.util.concurrent.ConcurrentHashMap<>();
   static volatile long freshAsOf;
   static <T> void call(String method, String path, String body, Class<T> type, java.util.function.Consumer<T> each) {
     var request = HttpRequest.newBuilder(java.net.URI.create(System.getenv("PROXY") + "/v1/" + path));
@@ -13,7 +13,7 @@ class Service {
   }
   public static void main(String[] args) throws InterruptedException {
     java.util.concurrent.CompletableFuture.runAsync(() -> call("GET", "proxy/follow/app/", "", JsonObject.class, line -> {
-      config.putAll(line.getAsJsonObject("Changes").asMap());
+      line.getAsJsonObject("Changes").asMap().forEach((key, entry) -> config.compute(key, (k, old) -> entry.isJsonNull() ? null : entry));
       freshAsOf = line.get("FreshAsOf").getAsLong();
     })).whenComplete((result, failure) -> System.exit(1)); // the proxy is gone, or has rejected the token
     for (;; Thread.sleep(1000)) call("POST", "proxy/lock/locks/leader", "", JsonObject.class, lock -> {

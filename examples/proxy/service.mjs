@@ -9,16 +9,16 @@ async function call(method, path, body, each) {
   for await (const line of createInterface(Readable.fromWeb(response.body))) await each(JSON.parse(line));
 }
 
-let config = {}, freshAsOf = 0;
+let config = new Map(), freshAsOf = 0;
 call('GET', 'proxy/follow/app/', null, line => {
-  Object.assign(config, line.Changes);
+  for (const [key, entry] of Object.entries(line.Changes)) entry ? config.set(key, entry) : config.delete(key);
   freshAsOf = line.FreshAsOf;
 }).then(() => process.exit(1)); // the proxy is gone, or has rejected the token
 
 for (;; await sleep(1000)) {
   await call('POST', 'proxy/lock/locks/leader', null, async lock => {
     if (Date.now() >= Math.min(lock.Until, freshAsOf + 10_000)) return;
-    const index = config['app/report']?.ModifyIndex ?? 0;
+    const index = config.get('app/report')?.ModifyIndex ?? 0;
     await call('PUT', `kv/app/report?cas=${index}`, JSON.stringify(lock), ok => console.log('wrote:', ok));
   });
 }

@@ -12,7 +12,7 @@ def lead():
     while True:
         for lock in call("POST", "proxy/lock/locks/leader"):
             if time.time() * 1000 < min(lock["Until"], fresh_as_of + 10_000):
-                index = (config.get("app/report") or {}).get("ModifyIndex", 0)
+                index = config.get("app/report", {}).get("ModifyIndex", 0)
                 for ok in call("PUT", f"kv/app/report?cas={index}", json.dumps(lock).encode()):
                     print("wrote:", ok, flush=True)
         time.sleep(1)
@@ -20,5 +20,6 @@ def lead():
 config, fresh_as_of = {}, 0
 threading.Thread(target=lead, daemon=True).start()
 for line in call("GET", "proxy/follow/app/"):
-    config, fresh_as_of = config | line["Changes"], line["FreshAsOf"]
+    config = {key: entry for key, entry in (config | line["Changes"]).items() if entry}
+    fresh_as_of = line["FreshAsOf"]
 raise SystemExit("the proxy is gone, or has rejected the token")

@@ -15,7 +15,6 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/follow"
 	"github.com/holdfast-db/holdfast/feature/proxy"
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/httpwire/route"
@@ -49,7 +48,8 @@ login or client certificate gives it none, unless you set --lend-token.`,
   holdfast proxy --listen unix:///run/app/holdfast.sock --lend-token`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
-			conn.OnHealth = follow.ReportKeys(cmd.ErrOrStderr())
+			cfg.Log = hclog.New(&hclog.LoggerOptions{Name: "proxy", Output: cmd.ErrOrStderr(), JSONFormat: conn.JSON})
+			conn.OnHealth = logHealth(cfg.Log)
 			if cfg.Client, err = connect(cmd, &conn, lend); err != nil {
 				return err
 			}
@@ -68,7 +68,6 @@ login or client certificate gives it none, unless you set --lend-token.`,
 			}
 			releaseStartupPages()
 
-			cfg.Log = hclog.New(&hclog.LoggerOptions{Name: "proxy", Output: cmd.ErrOrStderr(), JSONFormat: conn.JSON})
 			cfg.Log.Info("listening", "address", l.Addr().String(), "nodes", strings.Join(cfg.Client.Addresses(), ","), "lends_token", lend)
 			_, _ = daemon.SdNotify(false, daemon.SdNotifyReady) // systemd reports a silent service itself
 			return proxy.Serve(cmd.Context(), l, cfg)
@@ -79,6 +78,20 @@ login or client certificate gives it none, unless you set --lend-token.`,
 	cmd.Flags().BoolVar(&lend, "lend-token", false, "give requests without a token the rights of the proxy's own token, login or client certificate")
 	cmd.Flags().StringSliceVar(&cfg.Names, "http-names", nil, "comma-separated host `names` by which programs reach the proxy, besides localhost")
 	return cmd
+}
+
+// logHealth returns the client.Config.OnHealth of the proxy.
+func logHealth(log hclog.Logger) func(client.FollowerHealth) {
+	return func(h client.FollowerHealth) {
+		switch {
+		case h.Err != nil:
+			log.Warn("a stream or a lock is waiting for the cluster", "error", h.Err)
+		case h.Stale:
+			log.Warn("no node is up to date", "using", h.Meta.Node)
+		default:
+			log.Info("the cluster serves streams and locks again")
+		}
+	}
 }
 
 // connect returns the client for the requests that bring no token.
