@@ -113,7 +113,8 @@ type proposal struct {
 
 // batch holds the writes that share one log entry in flight.
 type batch struct {
-	writes []*proposal
+	writes    []*proposal
+	delivered sync.Once
 }
 
 // maxGroup is the maximum number of commands in one entry. It keeps the slice of results small, and
@@ -233,7 +234,7 @@ func (g *Group) run(term uint64, b *batch) {
 		g.mu.Lock()
 		g.completed(b) // before the writers can submit their next writes
 		g.mu.Unlock()
-		deliver(b.writes, results, err)
+		b.delivered.Do(func() { deliver(b.writes, results, err) })
 		g.mu.Lock()
 		if term == g.term && errors.Is(err, command.ErrOutcomeUnknown) {
 			g.inDoubt = true
@@ -368,6 +369,15 @@ func (g *Group) End() {
 	defer g.mu.Unlock()
 	g.rejectQueued()
 	g.term = 0
+}
+
+// Abandon fails the writes in flight with command.ErrOutcomeUnknown. It follows End if Raft is stuck, and cannot do that itself.
+func (g *Group) Abandon() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, b := range g.inFlight {
+		b.delivered.Do(func() { deliver(b.writes, nil, command.ErrOutcomeUnknown.With("the leader's disk is stalled")) })
+	}
 }
 
 // RejectPending rejects all queued writes with command.ErrNotLeader.

@@ -234,6 +234,19 @@ func (g *Group) drain() {
 	}
 }
 
+func TestAbandon_ReleasesTheWritesInFlight(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newTestGroup(&fakeApply{takes: time.Minute}, 2)
+		time.AfterFunc(time.Second, func() { g.End(); g.Abandon(); g.Abandon() })
+		began := time.Now()
+		_, err := g.Submit(t.Context(), Write{Encoded: command.Append(nil, &command.Put{Key: "k"})})
+		if !errors.Is(err, command.ErrOutcomeUnknown) || time.Since(began) != time.Second {
+			t.Errorf("%v after %v", err, time.Since(began))
+		}
+		<-g.Lock() // The entry's own result must not be delivered as well.
+	})
+}
+
 func TestLock_FinishesAcceptedWritesAndRejectsNewOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := &fakeApply{takes: 50 * time.Millisecond}

@@ -43,6 +43,6 @@ func (l *Layer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	l.Leadership = LeaderLoop{
 		Env: e, state: p.State, fsm: p.FSM, transport: p.Transport, group: l.Group, cluster: &l.Cluster,
 		reports: &l.Reports, verifier: &l.Verifier, raft: &l.Raft, handover: &l.Handover,
-		timers: l.Sessions.Timers, keeper: &l.Timekeeper, pilots: &l.Pilots,
+		timers: l.Sessions.Timers, keeper: &l.Timekeeper, pilots: &l.Pilots, disk: &l.DiskStatus,
 	}
 }

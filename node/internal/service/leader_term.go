@@ -28,6 +28,7 @@ type LeaderLoop struct {
 	reports   *core.Reports
 	verifier  *replica.Verifier
 	keeper    *Timekeeper
+	disk      *core.DiskStatus
 	raft      interface {
 		LeaderCh() <-chan bool
 		Apply(entry []byte) raft.ApplyFuture
@@ -155,6 +156,9 @@ func (ld *LeaderLoop) beginLeading(term uint64) bool {
 // endLeading stops the work that beginLeading started.
 func (ld *LeaderLoop) endLeading() {
 	ld.group.End()
+	if ld.disk.RaftStuck() != nil {
+		ld.group.Abandon()
+	}
 	ld.timers.End()
 	ld.pilots.EndPilot()
 	ld.cluster.SetTenure(nil)
