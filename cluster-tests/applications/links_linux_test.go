@@ -23,6 +23,8 @@ const (
 	// Two writes and two reads cost 1.09 with their headers, and a fifth transfer would raise that to 1.36. Pings and
 	// session renewals on new connections add 0.02 to 0.12, depending on which packets the link drops.
 	maxCost = 1.3
+	// typeCost is for the CLI, whose second put reads the large value in order to keep its type.
+	typeCost = 0.27
 )
 
 // badLink is a link on which no request should fail.
@@ -116,7 +118,11 @@ func measureLink(t *testing.T, l badLink, results *table) {
 		results.set(pair[1].row, l.name, old.String())
 		worse := now.failedWrites > old.failedWrites || now.failed > old.failed || (now.lost && !old.lost)
 		worse = worse || (now.unsent > old.unsent && !l.interrupts)
-		costly := l.transfers && (now.cost == 0 || now.cost > maxCost)
+		limit := maxCost
+		if pair[0].kind == cli {
+			limit += typeCost
+		}
+		costly := l.transfers && (now.cost == 0 || now.cost > limit)
 		if worse || costly || now.failed+now.unsent == now.requests {
 			t.Errorf("%s: %s, and with %s: %s", pair[0].row, now, patientRelease, old)
 		}
