@@ -111,7 +111,9 @@ func (a *attempts) failed(s server, err error) {
 	apiErr, responded := errors.AsType[*Error](err)
 	noLeader := errors.Is(err, command.ErrNoLeader)
 	refused := responded && noLeader && apiErr.stranded
-	if a.refused = a.refused || refused; !refused {
+	if refused {
+		a.refused = true
+	} else {
 		a.c.skipServer(s)
 	}
 

@@ -166,7 +166,7 @@ func (f *cacheTracker) load(ctx context.Context) (err error) {
 func (f *cacheTracker) publish(changed bool) {
 	s := f.state
 	f.backlog = 0
-	f.cache.publish(CacheView{records: s.records.Copy(), log: s.log, revision: s.revision, freshAsOf: s.freshAsOf}, changed)
+	f.cache.publish(CacheView{records: s.records.Copy(), log: new(s.log), revision: s.revision, freshAsOf: s.freshAsOf}, changed)
 }
 
 // list reads all records under the prefix. If floor is not nil, list returns errOlderListing as soon

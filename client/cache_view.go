@@ -22,7 +22,7 @@ type recordTree = btree.Map[string, *command.Record]
 // between callers, and must not be modified.
 type CacheView struct {
 	records  *recordTree
-	log      keyLog
+	log      *keyLog
 	revision uint64
 	// freshAsOf is a time before which all acknowledged writes are included, or zero if no such time
 	// is known.
@@ -113,7 +113,10 @@ func (l *keyLog) add(changes []Change, records int) {
 }
 
 // since returns the keys that were added after an earlier copy of the log, if it still has them.
-func (l keyLog) since(earlier keyLog) (keys []string, known bool) {
+func (l *keyLog) since(earlier *keyLog) (keys []string, known bool) {
+	if l == nil || earlier == nil {
+		return nil, false
+	}
 	added := l.total - earlier.total
 	continues := l.listing != nil && l.listing == earlier.listing
 	if !continues || added < 0 || added > len(l.keys) {

@@ -29,7 +29,7 @@ func TestCacheViewSince_YieldsExactlyTheDifference(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		view, earlier := &CacheView{records: r.records.Copy(), log: r.log}, max(0, len(views)-1-rng.IntN(100))
+		view, earlier := &CacheView{records: r.records.Copy(), log: new(r.log)}, max(0, len(views)-1-rng.IntN(100))
 		got := maps.Clone(states[earlier])
 		for key, record := range view.Since(views[earlier]) {
 			before := got[key]

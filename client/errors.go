@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/httpwire/multiplex"
 )
 
 // Error describes a failed request. It usually holds a server's error response, but the client also
@@ -61,9 +62,8 @@ type Error struct {
 	// committed and result hold the metadata and the response of a write that has failed with ErrAwaitTimeout.
 	committed *Meta
 	result    string
-	// header and body are those of the response, if there was one.
-	header http.Header
-	body   []byte
+	// response is the node's own form of the error, if there was one.
+	response *multiplex.Answer
 }
 
 // Error returns e.Message.
@@ -243,7 +243,7 @@ func readError(s server, res *http.Response) error {
 		Oldest:   meta.Oldest,
 		Next:     number(res.Header.Get("X-Holdfast-Next")),
 		sentinel: sentinelOf(wire.Error),
-		header:   res.Header, body: b,
+		response: &multiplex.Answer{Status: res.StatusCode, Fields: multiplex.FieldsOf(res.Header), Body: b},
 		stranded: meta.stranded,
 		local:    wire.Local || res.StatusCode == http.StatusMisdirectedRequest,
 	}

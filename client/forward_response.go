@@ -33,8 +33,8 @@ func errorAnswer(err error) multiplex.Answer {
 		e = &Error{Code: codeUnreachable, Message: err.Error(), Hint: "check the nodes, and the addresses and certificates of holdfast proxy"}
 	case !ok:
 		e = &Error{Code: known.Code, Message: err.Error(), Hint: known.Hint}
-	case e.header != nil:
-		return multiplex.Answer{Status: e.Status, Fields: multiplex.FieldsOf(e.header), Body: e.body}
+	case e.response != nil:
+		return *e.response
 	}
 	body, _ := json.Marshal(map[string]string{"error": e.Code, "message": e.Message, "hint": e.Hint}) // Strings always marshal.
 	fields := multiplex.Fields("").With("Content-Type", acceptJSON).With(relay.HeaderHintInText, "true")

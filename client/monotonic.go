@@ -110,7 +110,7 @@ func (c *Client) tryMonotonic(ctx context.Context, s server, r *request, try fun
 		} else if failed, ok := errors.AsType[*Error](err); ok && errors.Is(err, command.ErrNoLeader) {
 			failed.Message += fmt.Sprintf(" (the read needed the leader because %s is at revision %d, and this client has seen revision %d)",
 				failed.Address, had, seen)
-			failed.header = nil // WriteError would send the node's own text.
+			failed.response = nil // WriteError would send the node's own text.
 		}
 	}
 

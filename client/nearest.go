@@ -11,7 +11,8 @@ import (
 func (c *Client) returnIfDue(r *request, m Meta) {
 	servers, at, last := *c.servers.Load(), int(c.current.Load()), c.settled.Load()
 	isCurrent := at > 0 && at < len(servers) && servers[at].serverID == serverID{m.Address, m.nth}
-	if !isCurrent || m.Site == "" || last == nil || time.Since(*last) < checkInterval || !c.settled.CompareAndSwap(last, new(time.Now())) {
+	isDue := isCurrent && m.Site != "" && last != nil && time.Since(*last) >= checkInterval
+	if !isDue || !c.settled.CompareAndSwap(last, new(time.Now())) {
 		return
 	}
 	probe := heldProbe(*r)
