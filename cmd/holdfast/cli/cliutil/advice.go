@@ -103,6 +103,7 @@ var adviceByCode = map[string]string{
 	"unknown_path":         "check that the node's version supports this command; holdfast nodes shows the versions",
 	"unknown_edge":         "holdfast nodes lists the edges",
 	"unknown_site":         "holdfast nodes --all lists the sites",
+	CodeUnreachable:        "check the nodes, and the addresses and certificates of holdfast proxy",
 	"went_back": "the node rejoins as a new member once a majority of the voters runs without it; or move its data directory away and start it again" +
 		command.KeepDataDir,
 	"wrong_certificate": "give the node its own certificate; see holdfast operator join-token",

@@ -140,7 +140,7 @@ func ExitStatus(err error) int {
 
 // Codes returns the error codes that have the given exit status, in alphabetical order.
 func Codes(status int) []string {
-	codes := slices.AppendSeq([]string{CodeUnreachable, CodeInterrupted, CodeCondition, CodeFailed}, maps.Keys(adviceByCode))
+	codes := slices.AppendSeq([]string{CodeInterrupted, CodeCondition, CodeFailed}, maps.Keys(adviceByCode))
 	slices.Sort(codes)
 	return slices.DeleteFunc(codes, func(code string) bool { return ExitStatus(&client.Error{Code: code}) != status })
 }
