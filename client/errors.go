@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/httpwire/multiplex"
 )
 
 // Error describes a failed request. It usually holds a server's error response, but the client also
@@ -62,8 +61,14 @@ type Error struct {
 	// committed and result hold the metadata and the response of a write that has failed with ErrAwaitTimeout.
 	committed *Meta
 	result    string
-	// response is the node's own form of the error, if there was one.
-	response *multiplex.Answer
+	// response is nil unless the error is as a server has sent it.
+	response *errorResponse
+}
+
+// errorResponse holds the response from which an Error was read, so that WriteError can pass it on.
+type errorResponse struct {
+	header http.Header
+	body   []byte
 }
 
 // Error returns e.Message.
@@ -243,7 +248,7 @@ func readError(s server, res *http.Response) error {
 		Oldest:   meta.Oldest,
 		Next:     number(res.Header.Get("X-Holdfast-Next")),
 		sentinel: sentinelOf(wire.Error),
-		response: &multiplex.Answer{Status: res.StatusCode, Fields: multiplex.FieldsOf(res.Header), Body: b},
+		response: &errorResponse{res.Header, b},
 		stranded: meta.stranded,
 		local:    wire.Local || res.StatusCode == http.StatusMisdirectedRequest,
 	}

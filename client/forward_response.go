@@ -34,7 +34,7 @@ func errorAnswer(err error) multiplex.Answer {
 	case !ok:
 		e = &Error{Code: known.Code, Message: err.Error(), Hint: known.Hint}
 	case e.response != nil:
-		return *e.response
+		return multiplex.Answer{Status: e.Status, Fields: multiplex.FieldsOf(e.response.header), Body: e.response.body}
 	}
 	body, _ := json.Marshal(map[string]string{"error": e.Code, "message": e.Message, "hint": e.Hint}) // Strings always marshal.
 	fields := multiplex.Fields("").With("Content-Type", acceptJSON).With(relay.HeaderHintInText, "true")
