@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -179,8 +178,7 @@ func (f *cacheTracker) list(ctx context.Context, floor *prefixReplica, opts ...R
 	w := watcher{c: f.c, tracker: f.tracker, onlyLists: true, request: o.request("/v1/changes/" + f.prefix)}
 	w.request.accept = acceptStream
 	w.fn = func(e Event) error {
-		revision, _, _ := strings.Cut(e.ID, "@")
-		s.cluster, s.rules, s.revision = w.cluster, w.rules, number(revision)
+		s.cluster, s.rules, s.revision = w.cluster, w.rules, revisionOfEvent(e.ID)
 		switch {
 		case floor != nil && floor.cluster == s.cluster && floor.revision > s.revision:
 			return errOlderListing

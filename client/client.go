@@ -592,7 +592,7 @@ func (c *Client) tryAll(ctx context.Context, r request, v any) (responseInfo, er
 		if !r.waitEnds.IsZero() {
 			left := max(time.Until(r.waitEnds).Round(time.Millisecond), time.Millisecond)
 			r.query.Set("wait", left.String())
-			r.wait = left + left/16
+			r.wait = withJitter(left)
 		}
 		limit := c.timeout + r.wait
 		if c.allowsForSize {

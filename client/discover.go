@@ -70,7 +70,7 @@ func (c *Client) sitesSince(ctx context.Context, index uint64) ([]command.Site, 
 	r := getRequest("/v1/sites")
 	if index > 0 {
 		r.query = param("index", strconv.FormatUint(index, 10)).and(param("wait", discoverInterval.String()))
-		r.wait = discoverInterval + discoverInterval/16
+		r.wait = withJitter(discoverInterval)
 	}
 	return call[[]command.Site](ctx, c, r)
 }

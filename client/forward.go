@@ -173,7 +173,7 @@ func (r *request) noteWait() {
 	if r.method == http.MethodGet {
 		r.waitEnds = time.Now().Add(stated)
 	}
-	r.wait = stated + stated/16
+	r.wait = withJitter(stated)
 }
 
 // forwardLong passes on the request and the response as they arrive.

@@ -66,9 +66,7 @@ func (s *streamRelay) pass(r *eventReader) error {
 	}
 	switch Op(r.name) {
 	case OpPut, OpDelete, OpLock, OpUnlock, OpSync:
-		revision, _, _ := strings.Cut(r.id, "@")
-		revision, _, _ = strings.Cut(revision, ".")
-		s.seen.note(number(revision))
+		s.seen.note(revisionOfEvent(r.id))
 	}
 	if _, err := s.w.Write(r.raw); err != nil {
 		return err

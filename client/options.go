@@ -101,10 +101,13 @@ func Block(n uint64, d time.Duration) ReadOption {
 		if n > 0 {
 			o.query.Set("index", strconv.FormatUint(n, 10))
 			o.query.Set("wait", d.String())
-			o.wait = d + d/16 + time.Second
+			o.wait = withJitter(d) + time.Second
 		}
 	}
 }
+
+// withJitter returns the longest time for which a node holds a blocking query with the given wait.
+func withJitter(wait time.Duration) time.Duration { return wait + wait/16 }
 
 func read(opts []ReadOption) readOptions {
 	o := readOptions{}

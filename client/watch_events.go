@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
 )
@@ -34,6 +35,13 @@ type eventReader struct {
 	raw      []byte
 	keepsRaw bool
 	begun    bool // set once a valid event line or comment has arrived
+}
+
+// revisionOfEvent returns the revision in an event's ID. A key of a listing follows it after "@", and the position of a change after ".".
+func revisionOfEvent(id string) uint64 {
+	revision, _, _ := strings.Cut(id, "@")
+	revision, _, _ = strings.Cut(revision, ".")
+	return number(revision)
 }
 
 // errNoEvents means that the response body is not a stream of server-sent events.
