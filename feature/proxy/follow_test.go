@@ -35,33 +35,25 @@ func (s *site) awaitKeys(st *stream, want map[string]string) {
 }
 
 func TestFollow_DeliversWholeRevisionsThroughAFailover(t *testing.T) {
-	for name, fault := range faults {
-		t.Run(name, func(t *testing.T) {
-			agenttest.Simulate(t, func(w *agenttest.World) {
-				w.StartHome(3)
-				voters := leaderFirst(w)
-				s := startProxy(w, "app", voters...)
-				defer s.stop()
-				st := s.stream("GET", "/v1/proxy/follow/app/")
-				for i := range 20 {
-					if i == 10 {
-						fault(w, voters)
-					}
-					_, _, err := voters[1].KV().Txn(w.Ctx, []client.TxnOp{
-						{Verb: command.VerbSet, Key: "app/a", Value: fmt.Append(nil, i)}, {Verb: command.VerbSet, Key: "app/b", Value: fmt.Append(nil, i)},
-					}, client.Once())
-					w.Must(err)
-					time.Sleep(100 * time.Millisecond) // virtual
-				}
-				s.awaitKeys(st, map[string]string{"app/a": "19", "app/b": "19"})
-				for _, keys := range st.states() {
-					if keys["app/a"] != keys["app/b"] {
-						t.Errorf("the program had half of a transaction: %v", keys)
-					}
-				}
-			})
-		})
-	}
+	underEachFault(t, func(s *site, voters []*agenttest.Host, _ string, fail func()) {
+		st := s.stream("GET", "/v1/proxy/follow/app/")
+		for i := range 20 {
+			if i == 10 {
+				fail()
+			}
+			_, _, err := voters[1].KV().Txn(s.Ctx, []client.TxnOp{
+				{Verb: command.VerbSet, Key: "app/a", Value: fmt.Append(nil, i)}, {Verb: command.VerbSet, Key: "app/b", Value: fmt.Append(nil, i)},
+			}, client.Once())
+			s.Must(err)
+			time.Sleep(100 * time.Millisecond) // virtual
+		}
+		s.awaitKeys(st, map[string]string{"app/a": "19", "app/b": "19"})
+		for _, keys := range st.states() {
+			if keys["app/a"] != keys["app/b"] {
+				s.Errorf("the program had half of a transaction: %v", keys)
+			}
+		}
+	})
 }
 
 func TestFollow_StartsAgainAfterACompactionAndARestore(t *testing.T) {

@@ -91,56 +91,48 @@ func TestProxy_RespondsAsANodeDoes(t *testing.T) {
 }
 
 func TestProxy_HidesAFailoverFromAllRequests(t *testing.T) {
-	for name, fault := range faults {
-		t.Run(name, func(t *testing.T) {
-			agenttest.Simulate(t, func(w *agenttest.World) {
-				w.StartHome(3)
-				voters := leaderFirst(w)
-				s := startProxy(w, "app", voters...)
-				defer s.stop()
-				index := voters[0].Put("idle", "")
-				changes := s.stream("GET", "/v1/changes/count?stream")
-				idle := s.inBackground(fmt.Sprint("/v1/kv/idle?wait=20s&index=", index))
-				woken := s.inBackground(fmt.Sprint("/v1/kv/late?raw&consistent&index=", index))
-				session := strings.Split(s.do("PUT", "/v1/session/create", `{"TTL":"10s"}`).body, `"`)[3]
+	underEachFault(t, func(s *site, voters []*agenttest.Host, fault string, fail func()) {
+		index := voters[0].Put("idle", "")
+		changes := s.stream("GET", "/v1/changes/count?stream")
+		idle := s.inBackground(fmt.Sprint("/v1/kv/idle?wait=20s&index=", index))
+		woken := s.inBackground(fmt.Sprint("/v1/kv/late?raw&consistent&index=", index))
+		session := strings.Split(s.do("PUT", "/v1/session/create", `{"TTL":"10s"}`).body, `"`)[3]
 
-				var clients sync.WaitGroup
-				var added atomic.Int64
-				end := time.Now().Add(6 * time.Second)
-				for _, request := range [][2]string{{"PUT", "/v1/kv/count?incr=1"}, {"PUT", "/v1/kv/count?incr=1"}, {"PUT", "/v1/session/renew/" + session}, {"GET", "/v1/kv/idle"}} {
-					clients.Go(func() {
-						for ; time.Now().Before(end); time.Sleep(time.Millisecond) { // virtual
-							if r := s.do(request[0], request[1], ""); r.status != 200 || r.took > 5*time.Second {
-								t.Errorf("%s: %d %q after %v", request[1], r.status, r.body, r.took)
-							}
-							if strings.Contains(request[1], "incr") {
-								added.Add(1)
-							}
-							if time.Until(end) < 5800*time.Millisecond {
-								time.Sleep(100 * time.Millisecond) // virtual
-							}
-						}
-					})
-				}
-				time.Sleep(100 * time.Millisecond) // virtual
-				fault(w, voters)
-				clients.Wait()
-
-				voters[1].Expect("count", fmt.Sprint(added.Load()))
-				voters[1].Put("late", "here")
-				if name != "stopped" { // A node that stops responds to its blocking queries.
-					s.expect(<-woken, 200, "here")
-				}
-				if r := <-idle; r.status != 200 || r.took > 22*time.Second || (name != "stopped" && r.took < 20*time.Second) {
-					t.Errorf("a query with a wait of 20 s got %d after %v", r.status, r.took)
-				}
-				w.Within(5*time.Second, "the stream has each change", func() bool { return int64(strings.Count(changes.String(), "event: put")) == added.Load() })
-				if changes.hasEnded() {
-					t.Error("the stream has ended")
+		var clients sync.WaitGroup
+		var added atomic.Int64
+		end := time.Now().Add(6 * time.Second)
+		for _, request := range [][2]string{{"PUT", "/v1/kv/count?incr=1"}, {"PUT", "/v1/kv/count?incr=1"}, {"PUT", "/v1/session/renew/" + session}, {"GET", "/v1/kv/idle"}} {
+			clients.Go(func() {
+				for ; time.Now().Before(end); time.Sleep(time.Millisecond) { // virtual
+					if r := s.do(request[0], request[1], ""); r.status != 200 || r.took > 5*time.Second {
+						s.Errorf("%s: %d %q after %v", request[1], r.status, r.body, r.took)
+					}
+					if strings.Contains(request[1], "incr") {
+						added.Add(1)
+					}
+					if time.Until(end) < 5800*time.Millisecond {
+						time.Sleep(100 * time.Millisecond) // virtual
+					}
 				}
 			})
-		})
-	}
+		}
+		time.Sleep(100 * time.Millisecond) // virtual
+		fail()
+		clients.Wait()
+
+		voters[1].Expect("count", fmt.Sprint(added.Load()))
+		voters[1].Put("late", "here")
+		if fault != "stopped" { // A node that stops responds to its blocking queries.
+			s.expect(<-woken, 200, "here")
+		}
+		if r := <-idle; r.status != 200 || r.took > 22*time.Second || (fault != "stopped" && r.took < 20*time.Second) {
+			s.Errorf("a query with a wait of 20 s got %d after %v", r.status, r.took)
+		}
+		s.Within(5*time.Second, "the stream has each change", func() bool { return int64(strings.Count(changes.String(), "event: put")) == added.Load() })
+		if changes.hasEnded() {
+			s.Error("the stream has ended")
+		}
+	})
 }
 
 func TestProxy_AppliesAWriteOnceAfterALostResponse(t *testing.T) {

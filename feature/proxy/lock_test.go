@@ -46,23 +46,15 @@ func TestLock_IsHeldWhileTheRequestIsOpen(t *testing.T) {
 }
 
 func TestLock_SurvivesAFailover(t *testing.T) {
-	for name, fault := range faults {
-		t.Run(name, func(t *testing.T) {
-			agenttest.Simulate(t, func(w *agenttest.World) {
-				w.StartHome(3)
-				voters := leaderFirst(w)
-				s := startProxy(w, "app", voters...)
-				defer s.stop()
-				st := s.stream("POST", "/v1/proxy/lock/leader")
-				fault(w, voters)
-				agenttest.Throughout(time.Minute, time.Second/2, func() {
-					if !st.holds() {
-						t.Fatalf("the holder has %+v", st.last())
-					}
-				})
-			})
+	underEachFault(t, func(s *site, _ []*agenttest.Host, _ string, fail func()) {
+		st := s.stream("POST", "/v1/proxy/lock/leader")
+		fail()
+		agenttest.Throughout(time.Minute, time.Second/2, func() {
+			if !st.holds() {
+				s.Fatalf("the holder has %+v", st.last())
+			}
 		})
-	}
+	})
 }
 
 func TestLock_EndsBeforeAnotherGetsIt(t *testing.T) {

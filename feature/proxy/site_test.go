@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"testing"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -218,4 +219,20 @@ var faults = map[string]func(w *agenttest.World, voters []*agenttest.Host){
 	"powered off": func(_ *agenttest.World, v []*agenttest.Host) { v[0].PowerOff() },
 	"cut off":     func(w *agenttest.World, v []*agenttest.Host) { w.Cut(v[:1], v[1:]) },
 	"stopped":     func(_ *agenttest.World, v []*agenttest.Host) { agenttest.Stop(v[0]) },
+}
+
+// underEachFault runs a test once for each fault, with a proxy for three voters. The first voter is the leader, and fail
+// applies the fault to it.
+func underEachFault(t *testing.T, test func(s *site, voters []*agenttest.Host, fault string, fail func())) {
+	for name, fault := range faults {
+		t.Run(name, func(t *testing.T) {
+			agenttest.Simulate(t, func(w *agenttest.World) {
+				w.StartHome(3)
+				voters := leaderFirst(w)
+				s := startProxy(w, "app", voters...)
+				defer s.stop()
+				test(s, voters, name, func() { fault(w, voters) })
+			})
+		})
+	}
 }
