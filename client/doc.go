@@ -81,8 +81,8 @@
 //
 // The client sends requests to one server until that server fails, and then moves on to the next.
 // Most calls try each server once before they give up. [Client.Discover] extends the list of
-// servers to the whole cluster. While the client uses a later server, it checks the earlier ones
-// every 15 seconds, and returns to one that is up to date and at another site.
+// servers to the whole cluster. After a failover to another site, the client checks the earlier
+// servers in its list every 15 seconds, and switches back when one of them is up to date.
 //
 // A server that has not accepted a connection within 0.65 seconds gives way to the first later one that
 // has, so any number of dead hosts cost less than a second. It is tried again if the others fail.

@@ -43,8 +43,8 @@ func (c *Client) As(token, rootSite string) (*Client, error) {
 	return other, err
 }
 
-// Forward sends a request of the HTTP API with the client's token and failover, and writes the response to w. It is
-// the core of holdfast proxy, and does not check who has sent the request.
+// Forward sends a request of the HTTP API with the client's token and failover, and writes the response to w. It does
+// not authenticate the sender, so every request gets the rights of the client's token. holdfast proxy is built on it.
 //
 // A write of keys is repeated as with [Once], a read is monotonic unless it has a consistency parameter, and a blocking
 // query or a stream of changes continues at another node.
@@ -79,8 +79,8 @@ func (r *request) isUnder(routes ...string) bool {
 	})
 }
 
-// forwardedRequest returns the request for in, without its body. It reports whether the route is one that applications use, whose
-// requests and responses are short enough to be held in memory.
+// forwardedRequest converts an incoming request to a request for a node, without the body. isShort reports whether the route's
+// requests and responses are small enough to buffer, unlike those of an export or a snapshot.
 func forwardedRequest(in *http.Request) (r request, isShort bool) {
 	r = request{
 		method: in.Method, path: in.URL.Path, query: sortedQuery(in.URL.RawQuery), forwards: true, monitored: true,

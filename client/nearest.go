@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// returnIfDue looks in the background whether the client can go back from the site of m to one that comes earlier in its
-// list. A client that stayed at a distant site would lose its default reads in the next partition, because it would have
-// seen revisions that its own site lacks.
+// returnIfDue switches back to the client's own site after a failover. In the background, it probes the servers that are listed
+// before the one that sent m. A client that stayed at a distant site would see revisions that its own site lacks, so its default
+// reads would fail in the next partition.
 func (c *Client) returnIfDue(r *request, m Meta) {
 	servers, at, last := *c.servers.Load(), int(c.current.Load()), c.settled.Load()
 	isCurrent := at > 0 && at < len(servers) && servers[at].serverID == serverID{m.Address, m.nth}

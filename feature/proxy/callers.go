@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/http"
 )
 
-// maxCallers limits the clients that the proxy keeps. The requests of one that is dropped continue.
+// maxCallers limits the number of cached clients. Evicting a client does not interrupt its requests.
 const maxCallers = 1024
 
 // caller holds the token of a request, and the site that {site} stands for in it.

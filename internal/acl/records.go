@@ -47,7 +47,8 @@ const (
 	ManagementPolicy = "00000000-0000-0000-0000-000000000001"
 	ReadOnlyPolicy   = "00000000-0000-0000-0000-000000000002"
 	// Anonymous is the accessor ID of the token that applies to requests without a token.
-	Anonymous       = "00000000-0000-0000-0000-000000000002"
+	Anonymous = "00000000-0000-0000-0000-000000000002"
+	// AnonymousSecret is the secret of that token.
 	AnonymousSecret = "anonymous"
 )
 

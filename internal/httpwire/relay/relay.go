@@ -1,4 +1,5 @@
-// Package relay holds what a node and a client must agree on, so that the client can forward the requests of other programs.
+// Package relay defines the headers, error texts and parameter rules that nodes and holdfast proxy share, so that the proxy
+// responds as a node does.
 package relay
 
 import (
