@@ -25,6 +25,8 @@ type CacheOptions struct {
 	// Partial lets the cache omit the keys that the token may not read. Without it, the token's
 	// rules must cover the whole prefix, so that a missing permission is not taken for missing keys.
 	Partial bool
+	// Read holds the options for the cache's reads, such as [Consistent] or [MaxStale]. [AtRevision] and [Block] are invalid.
+	Read []ReadOption
 	// OnError, if not nil, is called with the error of each failed attempt that will be retried,
 	// and with nil when an attempt succeeds after a failure. The cache waits for it to return, so it
 	// must not block or call Close.
@@ -38,7 +40,7 @@ type CacheOptions struct {
 // age grows. Each state that the cache shows is the state of the prefix at one revision, so a
 // transaction is visible either completely or not at all. The cache returns to an earlier revision
 // only if the cluster itself was rebuilt or rolled back. It leaves a node that is cut off if another
-// server is fresher, and reports its problems to Config.OnHealth.
+// server is fresher, and reports its problems to Config.OnHealth. Renewals show as they do in [Client.Follow].
 type Cache struct {
 	view    atomic.Pointer[CacheView]
 	failure atomic.Pointer[error]
@@ -57,6 +59,9 @@ type Cache struct {
 // The first state includes the client's earlier writes, unless no node can reach a leader. If ctx has
 // a deadline, each node gets half of the remaining time for that.
 func (c *Client) Cache(ctx context.Context, prefix string, o CacheOptions) (*Cache, error) {
+	if err := checkFollowable(o.Read); err != nil {
+		return nil, err
+	}
 	if strings.HasPrefix(prefix, "/") {
 		return nil, leadingSlashError("prefix", prefix)
 	}
@@ -65,7 +70,8 @@ func (c *Client) Cache(ctx context.Context, prefix string, o CacheOptions) (*Cac
 	}
 	o.Heartbeat = cmp.Or(o.Heartbeat, DefaultCacheHeartbeat)
 	cache := &Cache{done: make(chan struct{})}
-	f := &cacheTracker{tracker: c.newTracker(prefix, ""), cache: cache, options: o}
+	f := &cacheTracker{follower: c.newFollower(prefix, o.Read), cache: cache, options: o}
+	f.source.whole, f.isCache = !o.Partial, true
 	if err := f.start(ctx); err != nil {
 		f.close()
 		return nil, err
@@ -140,20 +146,18 @@ func (c *Cache) Close() {
 	<-c.done
 }
 
-// publish makes v the current view, and wakes the callers that wait for it. The argument changed
-// tells whether its keys differ from those of the previous view.
-func (c *Cache) publish(v CacheView, changed bool) {
-	old := c.View()
-	v.replaced = make(chan struct{})
-	if changed || old == nil {
-		v.changed = make(chan struct{})
-	} else {
-		v.changed = old.changed
-	}
-	c.view.Store(&v)
+// publish makes a copy of r the current view, and wakes the callers that wait for it.
+func (c *Cache) publish(r *prefixReplica) {
+	old, v := c.View(), newView(r)
 	if old == nil {
+		c.view.Store(v)
 		return
 	}
+	changed := r.differsFrom(old.prefixReplica)
+	if !changed {
+		v.changed = old.changed
+	}
+	c.view.Store(v)
 	close(old.replaced)
 	if changed {
 		close(old.changed)

@@ -5,12 +5,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"iter"
 	"maps"
 	"net/http"
 	"net/http/httptest"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -120,7 +122,7 @@ func (l *cachedCluster) respond(r *http.Request) (*http.Response, error) {
 		fail(http.StatusServiceUnavailable, command.ErrNoLeader.Code)
 	case q.Has("keys"), r.URL.Path == "/readyz", r.URL.Path == "/healthz":
 		fmt.Fprint(w, "[]")
-	case q.Has("init"):
+	case q.Has("recurse"):
 		l.listings++
 		state := map[string]cachedChange{}
 		for _, ch := range l.changes(1, applied) {
@@ -129,11 +131,11 @@ func (l *cachedCluster) respond(r *http.Request) (*http.Response, error) {
 				delete(state, ch.KV.Key)
 			}
 		}
+		records := []any{}
 		for _, key := range slices.Sorted(maps.Keys(state)) {
-			data, _ := json.Marshal(state[key])
-			fmt.Fprintf(w, "id: %d@%s\nevent: put\ndata: %s\n\n", applied, key, data)
+			records = append(records, state[key].KV)
 		}
-		fmt.Fprintf(w, "id: %d\nevent: sync\ndata: {\"Index\":%[1]d}\n\n", applied)
+		_ = json.NewEncoder(w).Encode(records)
 	case from < l.oldest, n.cutAt.IsZero() && from-1 > applied:
 		fail(http.StatusGone, command.ErrCompacted.Code)
 	default:
@@ -170,13 +172,17 @@ func (l *cachedCluster) changes(from, to int) []cachedChange {
 	return all
 }
 
+func describeRecords(revision uint64, records iter.Seq[command.Record]) string {
+	text := fmt.Sprint(revision, ":")
+	for r := range records {
+		text += fmt.Sprintf(" %s=%s", r.Key, r.Value)
+	}
+	return text
+}
+
 func wantView(t *testing.T, v *CacheView, want string) {
 	t.Helper()
-	got := fmt.Sprint(v.Revision(), ":")
-	for r := range v.List("") {
-		got += fmt.Sprintf(" %s=%s", r.Key, r.Value)
-	}
-	if got != want {
+	if got := describeRecords(v.Revision(), v.List("")); got != want {
 		t.Errorf("the view is %q, want %q", got, want)
 	}
 }
@@ -247,9 +253,10 @@ func TestCache_IsNotFreshUntilItHasCaughtUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newCachedCluster(t, "x=1", "x=2")
 		c, _ := New(Config{Addresses: []string{"a"}, HTTP: &http.Client{Transport: stream(l.respond)}})
-		f, s := cacheTracker{tracker: c.newTracker("", "")}, new(prefixReplica)
+		s := &prefixReplica{replicaSource: replicaSource{c: c}}
 		for _, fresh := range []bool{false, true} {
-			if _, err := f.advance(t.Context(), s); err != nil || s.freshAsOf.IsZero() == fresh {
+			b, err := s.nextChanges(t.Context(), 0)
+			if s.apply(b); err != nil || s.freshAsOf.IsZero() == fresh {
 				t.Errorf("at revision %d, the state is fresh as of %v: %v", s.revision, s.freshAsOf, err)
 			}
 		}
@@ -290,7 +297,7 @@ func TestCache_FailsOverAndNeverGoesBackToALaggingNode(t *testing.T) {
 	})
 }
 
-func TestCache_ReloadsWhenItCannotContinue(t *testing.T) {
+func TestCacheAndFollow_ReloadWhenTheyCannotContinue(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*cachedCluster)
 		want   string
@@ -309,9 +316,18 @@ func TestCache_ReloadsWhenItCannotContinue(t *testing.T) {
 				l := newCachedCluster(t, "x=1", "y=2")
 				cache := l.cache("a")
 				before := cache.View()
-				l.update(10*time.Second, func() { c.change(l) })
+				var followed atomic.Value
+				go cache.View().c.Follow(t.Context(), "", func(l *Listing) error {
+					followed.Store(describeRecords(l.Meta.Applied, slices.Values(l.Records)))
+					return nil
+				})
+				synctest.Wait()
+				l.update(20*time.Second, func() { c.change(l) })
 				<-before.Changed()
 				wantView(t, cache.View(), c.want)
+				if got := followed.Load(); got != c.want {
+					t.Errorf("Follow has %q, want %q", got, c.want)
+				}
 			})
 		})
 	}

@@ -1,35 +1,57 @@
 package client
 
 import (
-	"bytes"
-	"cmp"
+	"context"
 	"iter"
-	"slices"
 	"strings"
 	"time"
 
-	"github.com/tidwall/btree"
-
 	"github.com/holdfast-db/holdfast/command"
 )
-
-// recordTree is a copy-on-write tree of records by key. A copy costs nothing, and a change copies
-// only the nodes on the path to its key.
-type recordTree = btree.Map[string, *command.Record]
 
 // CacheView is the state of a [Cache] at one revision. It never changes, and is safe for concurrent
 // use by multiple goroutines. Keys include the cache's prefix. The values of its records are shared
 // between callers, and must not be modified.
 type CacheView struct {
-	records  *recordTree
-	log      *keyLog
-	revision uint64
-	// freshAsOf is a time before which all acknowledged writes are included, or zero if no such time
-	// is known.
-	freshAsOf time.Time
+	*prefixReplica // is never modified
 	// changed is closed when a later view has different keys, and replaced when there is any later view.
 	changed, replaced chan struct{}
 }
+
+func newView(r *prefixReplica) *CacheView {
+	return &CacheView{prefixReplica: r.clone(), changed: make(chan struct{}), replaced: make(chan struct{})}
+}
+
+// View returns the keys that start with prefix, as [Client.Follow] first delivers them. It also accepts [AtRevision].
+// The view belongs to no cache, and so never gets a successor.
+func (c *Client) View(ctx context.Context, prefix string, opts ...ReadOption) (*CacheView, error) {
+	f := c.newFollower(prefix, opts)
+	defer f.close()
+	if err := f.load(ctx); err != nil {
+		return nil, err
+	}
+	if !read(opts).query.Has("rev") { // A past revision is never stale.
+		f.succeeded(f.state.last)
+	}
+	return newView(f.state), nil
+}
+
+// Refresh returns a view of the same prefix at another revision, and fetches only the changes if it can. With
+// [AtRevision] that is the given revision, and with [Consistent] the current one. The result belongs to no cache.
+func (v *CacheView) Refresh(ctx context.Context, option ReadOption) (*CacheView, error) {
+	r, err := v.refreshed(ctx, option)
+	if err != nil {
+		return nil, err
+	}
+	return newView(r), nil
+}
+
+// Meta describes the view as a listing's Meta would, but Index and Filtered do not follow the keys that the token may not read.
+func (v *CacheView) Meta() Meta { return v.meta() }
+
+// SharesListing reports whether both views were advanced from the same listing of the prefix. A key that only the
+// earlier one has was then deleted. Otherwise the token may have lost the right to read it, or the cluster its history.
+func (v *CacheView) SharesListing(other *CacheView) bool { return v.log.listing == other.log.listing }
 
 // Get returns the record stored under key, and reports whether the key exists.
 func (v *CacheView) Get(key string) (command.Record, bool) {
@@ -77,77 +99,8 @@ func (v *CacheView) Changed() <-chan struct{} { return v.changed }
 // it has been deleted. The cost depends on the number of changes, unless the cache has been reloaded. If earlier is nil,
 // Since yields all keys. The records must not be modified.
 func (v *CacheView) Since(earlier *CacheView) iter.Seq2[string, *command.Record] {
-	earlier = cmp.Or(earlier, &CacheView{records: new(recordTree)})
-	keys, known := v.log.since(earlier.log)
-	if !known {
-		keys = append(v.records.Keys(), earlier.records.Keys()...)
+	if earlier == nil {
+		return v.since(new(prefixReplica))
 	}
-	return func(yield func(string, *command.Record) bool) {
-		for _, key := range slices.Compact(slices.Sorted(slices.Values(keys))) {
-			now, _ := v.records.Get(key)
-			before, _ := earlier.records.Get(key)
-			if !sameRecord(now, before) && !yield(key, now) {
-				return
-			}
-		}
-	}
-}
-
-// keyLog lists the keys of a replica's latest changes. A copy stays valid, because keys are only appended.
-type keyLog struct {
-	listing *byte // differs between two listings of the prefix
-	keys    []string
-	total   int // including those that have been dropped
-}
-
-// add appends the keys of the changes. It drops old keys once reading them would cost more than comparing all records.
-func (l *keyLog) add(changes []Change, records int) {
-	l.listing = cmp.Or(l.listing, new(byte))
-	if keep := records + minChangesLimit; len(l.keys) > 2*keep {
-		l.keys = slices.Clone(l.keys[len(l.keys)-keep:])
-	}
-	for _, ch := range changes {
-		l.keys = append(l.keys, strings.Clone(ch.Record.Key))
-	}
-	l.total += len(changes)
-}
-
-// since returns the keys that were added after an earlier copy of the log, if it still has them.
-func (l *keyLog) since(earlier *keyLog) (keys []string, known bool) {
-	if l == nil || earlier == nil {
-		return nil, false
-	}
-	added := l.total - earlier.total
-	continues := l.listing != nil && l.listing == earlier.listing
-	if !continues || added < 0 || added > len(l.keys) {
-		return nil, false
-	}
-	return l.keys[len(l.keys)-added:], true
-}
-
-// storeRecord adds a copy of r to records. The original may share its memory with a whole response,
-// which the cache must not keep alive.
-func storeRecord(records *recordTree, r command.Record) {
-	r.Key, r.Value = strings.Clone(r.Key), bytes.Clone(r.Value)
-	records.Set(r.Key, &r)
-}
-
-// equals reports whether the view has exactly the given records.
-func (v *CacheView) equals(records *recordTree) bool {
-	if records.Len() != v.Len() {
-		return false
-	}
-	for range (&CacheView{records: records}).Since(v) {
-		return false
-	}
-	return true
-}
-
-// sameRecord compares two records, which may be nil. Revisions alone do not tell, because a rebuilt cluster can use the
-// same revision for another value.
-func sameRecord(a, b *command.Record) bool {
-	if a == b || a == nil || b == nil {
-		return a == b
-	}
-	return a.ModifyRevision == b.ModifyRevision && a.Session == b.Session && a.Content().Equal(b.Content())
+	return v.since(earlier.prefixReplica)
 }

@@ -12,12 +12,13 @@ import (
 
 func TestCacheViewSince_YieldsExactlyTheDifference(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seed.Value(), 0))
-	r := new(prefixReplica)
+	listed := func() *prefixReplica { return &prefixReplica{log: keyLog{listing: new(byte)}} }
+	r := listed()
 	views, states := []*CacheView{nil}, []map[string]uint64{{}}
 	for revision := uint64(1); revision < 1000; revision++ {
 		state := maps.Clone(states[len(states)-1])
 		if rng.IntN(200) == 0 { // a new listing
-			r, state = new(prefixReplica), map[string]uint64{}
+			r, state = listed(), map[string]uint64{}
 		}
 		change := Change{Op: OpPut, Record: command.Record{Key: strconv.Itoa(rng.IntN(20)), ModifyRevision: revision}}
 		state[change.Record.Key] = revision
@@ -25,11 +26,9 @@ func TestCacheViewSince_YieldsExactlyTheDifference(t *testing.T) {
 			change.Op = OpDelete
 			delete(state, change.Record.Key)
 		}
-		if err := r.apply(changeBatch{changes: []Change{change}}); err != nil {
-			t.Fatal(err)
-		}
+		r.apply(changeBatch{changes: []Change{change}})
 
-		view, earlier := &CacheView{records: r.records.Copy(), log: new(r.log)}, max(0, len(views)-1-rng.IntN(100))
+		view, earlier := newView(r), max(0, len(views)-1-rng.IntN(100))
 		got := maps.Clone(states[earlier])
 		for key, record := range view.Since(views[earlier]) {
 			before := got[key]

@@ -135,6 +135,11 @@ func (c *Client) changes(ctx context.Context, path string, span Span, o readOpti
 	o.query.SetNonZero("to", span.To)
 	o.query.Set("limit", strconv.Itoa(limit))
 	var changes changeList
-	a, err := c.doRead(ctx, o.request(path), &changes)
+	r := o.request(path)
+	r.leading = new(leadingItems)
+	a, err := c.doRead(ctx, r, &changes)
+	if err == nil && len(r.leading.changes) > 0 {
+		changes = append(r.leading.changes, changes...)
+	}
 	return changes, a, err
 }

@@ -356,9 +356,9 @@ type request struct {
 	// largeResponse marks a request whose response is unbounded. It bypasses the multiplexed
 	// connections, where it would delay other requests.
 	largeResponse bool
-	// leading, if not nil, receives the records that are decoded while a long list arrives. The response
+	// leading, if not nil, receives the items that are decoded while a long list arrives. The response
 	// body then holds only the remaining ones.
-	leading *[]command.Record
+	leading *leadingItems
 	// dog, if not nil, is reset whenever part of a plain response arrives.
 	dog *watchdog
 	// monitored marks a request that leaves a server that hangs, and follows one of a tracker. See policyFor.

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -144,6 +145,10 @@ func (c *Client) tryEach(ctx context.Context, r request, try func(server) (sent 
 		fromNode, failed := apiErr != nil && !apiErr.foreign && !apiErr.fromProxy(), failureOf(err)
 		if fromNode && c.RootSite() != "" && r.query.Has("rev") && errors.Is(err, command.ErrCompacted) {
 			rejection = err // The client's own site may be cut off, and still have that revision.
+			continue
+		}
+		if fromNode && apiErr.lacksRoute() && r.scope == anyServer && !r.forwards {
+			rejection = cmp.Or(rejection, err) // During an upgrade, another node may have the route.
 			continue
 		}
 		if fromNode && (failed == final || r.scope != anyServer) {

@@ -122,10 +122,13 @@ func TestFailover_FollowsTheMeaningOfTheResponse(t *testing.T) {
 			responses[code] = response{meaning, reject(500, code, "no")}
 		}
 	}
+	responses["unknown_path"] = response{"older", reject(404, "unknown_path", "no")}
+	responses["method_not_allowed"] = response{"older", reject(405, "method_not_allowed", "no")}
 	// want lists the nodes that two consecutive calls should contact.
 	want := map[string]struct{ read, write, once string }{
 		"elsewhere": {"ab,b", "ab,b", "ab,b"},
 		"uncertain": {"ab,b", "a,b", "ab,b"},
+		"older":     {"ab,ab", "ab,ab", "ab,ab"},
 		"final":     {"a,a", "a,a", "a,a"},
 	}
 	for name, r := range responses {

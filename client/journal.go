@@ -96,26 +96,34 @@ func (c *Client) RemoveJournalRequirement(ctx context.Context, prefix string) er
 // if you skip a write because the key already has the wanted contents, which may come from a write that
 // failed with [ErrNotJournaled].
 func (c *Client) AwaitRequiredJournals(ctx context.Context, prefix string) error {
-	_, err := c.awaitRequired(ctx, prefix)
+	return c.AwaitRequiredJournalsAt(ctx, prefix, 0)
+}
+
+// AwaitRequiredJournalsAt is like [Client.AwaitRequiredJournals], but waits only for the writes up to a revision, unless
+// that is 0. The node need not have applied it.
+func (c *Client) AwaitRequiredJournalsAt(ctx context.Context, prefix string, revision uint64) error {
+	_, err := c.awaitRequired(ctx, prefix, revision)
 	return err
 }
 
 // RequiresJournals reports whether a write of any key under prefix would wait for journals, and waits as such a
 // write would. Unlike [Client.Backup], it works at an edge, and needs only read access to the prefix.
 func (c *Client) RequiresJournals(ctx context.Context, prefix string) (bool, error) {
-	meta, err := c.awaitRequired(ctx, prefix)
+	meta, err := c.awaitRequired(ctx, prefix, 0)
 	if errors.Is(err, command.ErrNotJournaled) {
 		return true, nil
 	}
 	return meta.Journaled != "", err
 }
 
-func (c *Client) awaitRequired(ctx context.Context, prefix string) (Meta, error) {
+func (c *Client) awaitRequired(ctx context.Context, prefix string, revision uint64) (Meta, error) {
 	path, err := keyPath("/v1/journaled/", "prefix", prefix)
 	if err != nil {
 		return Meta{}, err
 	}
-	return c.doMeta(ctx, request{method: http.MethodPost, path: path}, new(bool)) // safe to repeat, so not marked as a write
+	r := request{method: http.MethodPost, path: path} // safe to repeat, so not marked as a write
+	r.query.SetNonZero("index", revision)
+	return c.doMeta(ctx, r, new(bool))
 }
 
 // AcknowledgeLosses clears the alert for ranges of revisions that can no longer be restored, and

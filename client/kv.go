@@ -40,13 +40,13 @@ func (c *Client) List(ctx context.Context, prefix string, opts ...ReadOption) ([
 		return nil, Meta{}, err
 	}
 	r, records := o.request(path), recordList{}
-	r.leading = new([]command.Record)
+	r.leading = new(leadingItems)
 	a, err := c.doRead(ctx, r, &records)
 	if err != nil && !errors.Is(err, command.ErrKeyNotFound) {
 		return nil, a.meta, err
 	}
-	if len(*r.leading) > 0 {
-		records = append(*r.leading, records...)
+	if len(r.leading.records) > 0 {
+		records = append(r.leading.records, records...)
 	}
 	return records, a.meta, nil
 }

@@ -114,6 +114,10 @@ func number(text string) uint64 {
 	return n
 }
 
+// Restricted reports whether the ACL rules for a listing deny a part of its prefix, whether or not there are keys in that
+// part. Unlike Filtered, it also holds for a request without a token.
+func (m Meta) Restricted() bool { return m.Filtered || m.rules != "" }
+
 // ClusterID returns the ID of the cluster that has responded to a listing or a consistent read of keys.
 // It returns "" if the response does not state it.
 func (m Meta) ClusterID() string { return m.cluster }

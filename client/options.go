@@ -72,6 +72,18 @@ func Partial() ReadOption {
 	return func(o *readOptions) { o.query.Set("partial", "") }
 }
 
+// IgnoreHidden keeps Meta.Filtered of a listing unset if all keys that the token may not read match one of the patterns.
+// These have the syntax of [path.Match], and apply to the names that follow the prefix. A pattern with a slash is
+// matched from the start of a name, and any other against each segment. A folder that matches covers all keys in it.
+func IgnoreHidden(patterns ...string) ReadOption {
+	return func(o *readOptions) { o.query.SetNonEmpty("ignore", strings.Join(patterns, "\n")) }
+}
+
+// WithoutValues makes [Client.Changes] leave out the values and the previous records.
+func WithoutValues() ReadOption {
+	return func(o *readOptions) { o.query.Set("omit", "values") }
+}
+
 // await sets a parameter that names a revision for which the server may have to wait.
 func (o *readOptions) await(parameter string, n uint64, wait time.Duration) {
 	o.query.Set(parameter, strconv.FormatUint(n, 10))
@@ -140,6 +152,12 @@ type writeOptions struct {
 // exist. For [Client.Deploy], n is the revision of the prefix.
 func CAS(n uint64) WriteOption {
 	return func(o *writeOptions) { o.query.Set("cas", strconv.FormatUint(n, 10)) }
+}
+
+// IgnoreChanges exempts the keys that match one of the patterns from the [CAS] of [Client.Deploy]. The patterns are those
+// of [IgnoreHidden].
+func IgnoreChanges(patterns ...string) WriteOption {
+	return func(o *writeOptions) { o.query.SetNonEmpty("ignore", strings.Join(patterns, "\n")) }
 }
 
 // Flags makes Put store n with the value. The number is opaque to the server. A Put without this

@@ -9,8 +9,10 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
 	"github.com/holdfast-db/holdfast/internal/httpwire/heartbeat"
 	"github.com/holdfast-db/holdfast/internal/httpwire/multiplex"
@@ -163,7 +165,7 @@ const maxPooledResponse = 4 << 20
 // the server would receive the same request there.
 func (c *Client) fetchOnce(ctx context.Context, s server, r request, buf []byte) (multiplex.Answer, bool, error) {
 	if r.leading != nil {
-		*r.leading = nil // An earlier attempt may have left some.
+		*r.leading = leadingItems{} // An earlier attempt may have left some.
 	}
 
 	plain := func() (multiplex.Answer, bool, error) {
@@ -215,14 +217,25 @@ func (c *Client) fetchOnce(ctx context.Context, s server, r request, buf []byte)
 	return a, sent, err
 }
 
-// readResponse is like multiplex.ReadAnswer, but decodes the leading records of a long list if r asks for that.
+// leadingItems holds the start of a long list of records or changes.
+type leadingItems struct {
+	records []command.Record
+	changes changeList
+}
+
+// readResponse is like multiplex.ReadAnswer, but decodes the leading items of a long list if r asks for that.
 func (r *request) readResponse(res *http.Response, buf []byte) (a multiplex.Answer, err error) {
 	if r.leading == nil || res.Header.Get("Content-Type") != compact.ContentType {
 		return multiplex.ReadAnswer(res, buf)
 	}
 	defer func() { _ = res.Body.Close() }()
-	expected, _ := strconv.Atoi(res.Header.Get(compact.CountHeader))
-	if *r.leading, buf, err = compact.ReadRecords(res.Body, buf, expected); err != nil {
+	if strings.HasPrefix(r.path, "/v1/kv/") {
+		expected, _ := strconv.Atoi(res.Header.Get(compact.CountHeader))
+		r.leading.records, buf, err = compact.ReadRecords(res.Body, buf, expected)
+	} else {
+		buf, err = compact.ReadChanges(res.Body, buf, func(c *compact.Change) { r.leading.changes = append(r.leading.changes, changeOf(c)) })
+	}
+	if err != nil {
 		return a, fmt.Errorf("read the response: %w", err)
 	}
 	return multiplex.Answer{Status: res.StatusCode, Fields: multiplex.FieldsOf(res.Header), Body: buf}, nil

@@ -98,13 +98,12 @@ func TestCache_KeepsLookingForAFresherNode(t *testing.T) {
 }
 
 func TestFollow_RetriesOnlyTemporaryErrorsAfterTheFirstListing(t *testing.T) {
-	// Each response is an error status, or the revision of a listing.
+	// Each response is an error status, or the revision of a node. A list of changes or a probe takes only an error.
 	for want, responses := range map[string][]int{
-		"":                   {503},
-		"5 6":                {5, 503, 6, 403},
-		"5 failing ok 6":     {5, 503, 410, 6, 403},
-		"5 2":                {5, 1, 2, 403}, // the leader confirms a rollback
-		"5 failing ok 6 6 7": {5, 1, 503, 1, 503, 6, 6, 7, 403},
+		"":               {503},
+		"5 6":            {5, 503, 6, 403},
+		"5 failing ok 6": {5, 503, 503, 6, 403},
+		"5 1":            {5, 1, 403}, // the leader confirms a rollback
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var calls []string
@@ -112,7 +111,7 @@ func TestFollow_RetriesOnlyTemporaryErrorsAfterTheFirstListing(t *testing.T) {
 			c, _ := New(Config{
 				HTTP: &http.Client{Transport: stream(func(r *http.Request) (*http.Response, error) {
 					w, next := httptest.NewRecorder(), left[0]
-					if isPoll := r.URL.Query().Has("keys"); !isPoll || next >= http.StatusBadRequest {
+					if r.URL.Query().Has("recurse") || next >= http.StatusBadRequest {
 						left = left[1:]
 					}
 					history++ // so that each poll leads to a listing
@@ -243,17 +242,12 @@ func TestFollow_ListsAgainOnlyIfChangesCannotContinueTheListing(t *testing.T) {
 		first, later headers
 		want         string
 	}{
-		"idle":             {nil, nil, "recurse keys"},
-		"other keys":       {nil, headers{"Applied": "12"}, "recurse keys"},
-		"a change":         {nil, headers{"Applied": "12", "Index": "11"}, "recurse keys from"},
-		"compaction":       {nil, headers{"Index": "7", "Oldest": "8"}, "recurse keys from"},
-		"reused revisions": {nil, headers{"Applied": "12", "Index": "7"}, "recurse keys from recurse"},
-		"many changes":     {nil, headers{"Applied": "99", "Index": "99", "Next": "50"}, "recurse keys from recurse"},
-		"rolled back":      {nil, headers{"Applied": "9"}, "recurse keys recurse"},
-		"replaced history": {nil, headers{"History": "1"}, "recurse keys recurse"},
-		"rebuilt cluster":  {nil, headers{"Cluster": "two"}, "recurse keys recurse"},
-		"fewer rights":     {nil, headers{"Rules": "1"}, "recurse keys recurse"},
-		"all rights":       {headers{"Rules": "1"}, nil, "recurse keys recurse"},
+		"idle":             {nil, nil, "recurse from"},
+		"other keys":       {nil, headers{"Applied": "12"}, "recurse from"},
+		"replaced history": {nil, headers{"History": "1"}, "recurse from keys recurse"},
+		"rebuilt cluster":  {nil, headers{"Cluster": "two"}, "recurse from keys recurse"},
+		"fewer rights":     {nil, headers{"Rules": "1"}, "recurse from keys recurse"},
+		"all rights":       {headers{"Rules": "1"}, nil, "recurse from keys recurse"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var requests []string
@@ -276,6 +270,8 @@ func TestFollow_ListsAgainOnlyIfChangesCannotContinueTheListing(t *testing.T) {
 						requests = append(requests, kind)
 					}
 				}
+				wait, _ := time.ParseDuration(r.URL.Query().Get("wait"))
+				retry.Sleep(r.Context(), wait)
 				fmt.Fprint(w, "[]")
 				return w.Result(), nil
 			}

@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net/http"
 	"strings"
@@ -161,9 +160,6 @@ type watcher struct {
 	ended     error // if not nil, the error that run returns
 
 	tracker *tracker
-	// onlyLists is set if the watcher lists the keys for a cache, which decides itself whether it can
-	// use the result.
-	onlyLists bool
 
 	// relay, if not nil, gets the text of the events instead of fn.
 	relay *streamRelay
@@ -181,21 +177,10 @@ type watcher struct {
 // follow reads events from s until the stream fails, and returns that error. It returns nil if the
 // watch must stop, in which case w.ended is set.
 func (w *watcher) follow(ctx context.Context, s server) error {
-	limit := w.c.timeout + w.request.wait
-	if w.onlyLists && w.request.defaultMode {
-		// A voter holds the request while it has no leader. Leave time for other servers and for a replica.
-		limit = shareOfDeadline(ctx, 2, limit)
-	}
-
-	ctx, dog := newWatchdog(ctx, limit)
+	ctx, dog := newWatchdog(ctx, w.c.timeout+w.request.wait)
 	defer dog.stop()
 	res, _, err := w.c.send(ctx, s, w.request, dog)
-	if err = dog.cause(err); errors.Is(err, errStalled) && limit < w.c.timeout {
-		return &Error{
-			Address: s.address, Status: http.StatusInternalServerError, Code: command.ErrNoLeader.Code, sentinel: command.ErrNoLeader,
-			Message: fmt.Sprintf("%s has not confirmed the keys with a leader within %v", s.address, limit.Round(time.Millisecond)),
-		}
-	} else if err != nil {
+	if err = dog.cause(err); err != nil {
 		return err
 	}
 	defer func() { _ = res.Body.Close() }()
@@ -373,9 +358,7 @@ func (w *watcher) leavesStale(ctx context.Context, m Meta) bool {
 		w.ended = errMoved
 		return true
 	}
-	if !w.onlyLists {
-		w.tracker.succeeded(m)
-	}
+	w.tracker.succeeded(m)
 	return false
 }
 

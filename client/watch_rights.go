@@ -29,7 +29,7 @@ func (w *watcher) noteRules(rules string) {
 }
 
 func (w *watcher) reportRights(report func(prefix string)) {
-	if report != nil && !w.onlyLists {
+	if report != nil {
 		report(w.prefix)
 	}
 }

@@ -1,6 +1,7 @@
 package goclient
 
 import (
+	"context"
 	"fmt"
 	"reflect"
 	"sync/atomic"
@@ -91,5 +92,36 @@ func TestFollow_ListsAgainAfterAChangeOfRights(t *testing.T) {
 				}
 			}
 		})
+	})
+}
+
+func TestFollowAndCache_GiveTheTrueExpiry(t *testing.T) {
+	agenttest.Simulate(t, func(w *agenttest.World) {
+		c, ctx := w.StartHome(1).KV(), w.Ctx
+		cache, err := c.Cache(ctx, "app/", client.CacheOptions{})
+		w.Must(err)
+		defer cache.Close()
+		var last atomic.Pointer[client.Listing]
+		following, stop := context.WithCancel(ctx)
+		defer stop()
+		go c.Follow(following, "app/", func(l *client.Listing) error { last.Store(l); return nil })
+		wantExpiry := func(after time.Duration) {
+			retry.Sleep(ctx, after)
+			want, _, err := c.Get(ctx, "app/k")
+			w.Must(err)
+			cached, _ := cache.View().Get("app/k")
+			for _, got := range []time.Time{cached.Expires, last.Load().Records[0].Expires} {
+				if got.Sub(want.Expires).Abs() > 10*time.Millisecond {
+					t.Errorf("after %v, the key expires at %v, want %v", after, got, want.Expires)
+				}
+			}
+		}
+		retry.Sleep(ctx, time.Second)
+		_, _, err = c.Put(ctx, "app/k", nil, client.TTL(time.Hour))
+		w.Must(err)
+		wantExpiry(time.Second)
+		_, _, err = c.Renew(ctx, "app/k")
+		w.Must(err)
+		wantExpiry(16 * time.Second)
 	})
 }

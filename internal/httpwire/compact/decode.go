@@ -30,18 +30,7 @@ const maxAhead = 256
 // still arriving. The result rest is the list of the remaining records, for [Records]. It is in room if it fits.
 // The argument expected is the value of [CountHeader], or 0. It affects only the capacity of the result.
 func ReadRecords(r io.Reader, room []byte, expected int) (leading []command.Record, rest []byte, err error) {
-	for rest = room[:0]; ; {
-		buffer := bytes.NewBuffer(rest)
-		n, err := buffer.ReadFrom(io.LimitReader(r, partSize))
-		rest = buffer.Bytes()
-		if err != nil || n < partSize {
-			return leading, rest, err
-		}
-		count, size := wholeItems(rest)
-		if count == 0 {
-			continue
-		}
-		d := decoder{left: size}
+	rest, err = readParts(r, room, func(part []byte, count int) (err error) {
 		if arrived := len(leading) + count; arrived > cap(leading) {
 			capacity := 2 * arrived
 			if expected >= arrived {
@@ -49,10 +38,41 @@ func ReadRecords(r io.Reader, room []byte, expected int) (leading []command.Reco
 			}
 			leading = append(make([]command.Record, 0, capacity), leading...)
 		}
-		if leading, err = appendItems(leading, rest, count, d.record); err != nil {
-			return nil, nil, err
+		d := decoder{left: len(part)}
+		leading, err = appendItems(leading, part, count, d.record)
+		return err
+	})
+	return leading, rest, err
+}
+
+// ReadChanges is like ReadRecords for a list of changes. It passes each leading one to take, and its author is valid only during that call.
+func ReadChanges(r io.Reader, room []byte, take func(*Change)) (rest []byte, err error) {
+	return readParts(r, room, func(part []byte, count int) error {
+		d := decoder{left: len(part)}
+		changes, err := appendItems(make([]Change, 0, count), part, count, d.change)
+		for i := range changes {
+			take(&changes[i])
 		}
-		rest = rest[:copy(rest, rest[size:])]
+		return err
+	})
+}
+
+// readParts reads a list, and passes the leading items of a long one to take while the rest is still arriving. Each part
+// has count items, and is valid only during the call. The result is the list of the remaining items.
+func readParts(r io.Reader, room []byte, take func(part []byte, count int) error) (rest []byte, err error) {
+	for rest = room[:0]; ; {
+		buffer := bytes.NewBuffer(rest)
+		n, err := buffer.ReadFrom(io.LimitReader(r, partSize))
+		rest = buffer.Bytes()
+		if err != nil || n < partSize {
+			return rest, err
+		}
+		if count, size := wholeItems(rest); count > 0 {
+			if err := take(rest[:size], count); err != nil {
+				return nil, err
+			}
+			rest = rest[:copy(rest, rest[size:])]
+		}
 	}
 }
 
