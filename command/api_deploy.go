@@ -10,6 +10,8 @@ const (
 	MaxDeployBytes = 17 << 20
 	// MaxDeployIgnored limits the length of DeployRequest.Ignore.
 	MaxDeployIgnored = 1000
+	// MaxIgnoredPatterns limits the bytes of the patterns that a request ignores, with a separator after each but the last.
+	MaxIgnoredPatterns = 1024
 )
 
 // DeployRequest describes a change of the keys under a prefix. All names are relative to that prefix.

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/internal/util/pathmatch"
 )
 
 // Deploy sets and deletes keys under a prefix in one revision. If a condition fails, it changes nothing and
@@ -28,6 +29,8 @@ type PrefixCondition struct {
 	Revision uint64
 	// Ignore is like DeployRequest.Ignore.
 	Ignore []string
+	// Patterns match further names to ignore.
+	Patterns pathmatch.Patterns
 	// Count is the number of keys at Revision, apart from the ignored ones. Counted is false if history no longer
 	// showed that number. The state machine then relies on its record of the prefix's last deploy or deletion.
 	Count   uint64
@@ -47,13 +50,15 @@ func (c *PrefixCondition) Scan(scan KeyScanner, prefix string, fn func(key strin
 		seeks = false
 		err := scan(prefix, after, func(key string, modified uint64) bool {
 			name := key[len(prefix):]
+			matched, matches := c.Patterns.Match(name)
 			for folder := range Folders(name) {
-				if seeks = folder != "" && ignored[folder]; seeks {
+				seeks = folder != "" && (ignored[folder] || (matches && len(folder) > len(matched)))
+				if seeks {
 					after = max(prefix+folder+"\xff", strings.Clone(key))
 					return false
 				}
 			}
-			return ignored[name] || fn(key, modified)
+			return matches || ignored[name] || fn(key, modified)
 		})
 		if err != nil {
 			return err
@@ -89,7 +94,27 @@ func (c *Deploy) withRoot(root string) Command {
 func (c *Deploy) traits() Traits {
 	t := c.Keys.traits()
 	t.Protocol = ProtocolDeploys
+	if c.conditionForm() == withPatterns {
+		t.Protocol = ProtocolPatterns
+	}
 	return t
+}
+
+// The forms of a deploy's condition in the log.
+const (
+	unconditional byte = iota
+	withNames
+	withPatterns
+)
+
+func (c *Deploy) conditionForm() byte {
+	switch {
+	case c.If == nil:
+		return unconditional
+	case len(c.If.Patterns) == 0:
+		return withNames
+	}
+	return withPatterns
 }
 
 func (c *Deploy) append(b []byte) []byte {
@@ -97,24 +122,40 @@ func (c *Deploy) append(b []byte) []byte {
 	for _, op := range c.Keys.Ops {
 		size += 32 + len(op.Key) + len(op.Value)
 	}
-	b = appendBool(bytesutil.AppendText(bytesutil.GrowLarge(b, size), c.Prefix), c.If != nil)
+	b = append(bytesutil.AppendText(bytesutil.GrowLarge(b, size), c.Prefix), c.conditionForm())
 	if c.If != nil {
 		b = binary.AppendUvarint(binary.AppendUvarint(b, c.If.Revision), c.If.Count)
-		b = binary.AppendUvarint(appendBool(b, c.If.Counted), uint64(len(c.If.Ignore)))
-		for _, name := range c.If.Ignore {
-			b = bytesutil.AppendText(b, name)
-		}
+		b = appendNames(appendBool(b, c.If.Counted), c.If.Ignore)
+	}
+	if c.conditionForm() == withPatterns {
+		b = appendNames(b, c.If.Patterns)
 	}
 	return c.Keys.append(b)
 }
 
+func appendNames(b []byte, names []string) []byte {
+	b = binary.AppendUvarint(b, uint64(len(names)))
+	for _, name := range names {
+		b = bytesutil.AppendText(b, name)
+	}
+	return b
+}
+
+func (r *reader) names() (names []string) {
+	for n := r.Uvarint(); n > 0 && !r.Failed(); n-- {
+		names = append(names, r.string())
+	}
+	return names
+}
+
 func decodeDeploy(body *reader) (*Deploy, error) {
 	c := &Deploy{Prefix: body.string()}
-	if body.Byte() == 1 {
-		c.If = &PrefixCondition{Revision: body.Uvarint(), Count: body.Uvarint(), Counted: body.Byte() == 1}
-		for n := body.Uvarint(); n > 0 && !body.Failed(); n-- {
-			c.If.Ignore = append(c.If.Ignore, body.string())
-		}
+	form := body.Byte()
+	if form != unconditional {
+		c.If = &PrefixCondition{Revision: body.Uvarint(), Count: body.Uvarint(), Counted: body.Byte() == 1, Ignore: body.names()}
+	}
+	if form == withPatterns {
+		c.If.Patterns = body.names()
 	}
 	keys, err := decodeTxn(body)
 	if err != nil {

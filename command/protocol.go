@@ -1,6 +1,9 @@
 package command
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+	"slices"
+)
 
 // Protocol is the highest protocol version that this build supports. That is the version of the log's
 // commands, and of the rules by which the state machine applies them. A release that changes either raises it by one.
@@ -26,7 +29,17 @@ const (
 	ProtocolPurposes = 10
 	// ProtocolDeploys added Deploy and Lock.Create.
 	ProtocolDeploys = 11
+	// ProtocolPatterns added PrefixCondition.Patterns.
+	ProtocolPatterns = 12
+	// ProtocolLayers added the rollouts with RolloutSpec.Layers, or with a source for each site.
+	ProtocolLayers = 12
 )
+
+// AllSupport reports whether all members in v support a protocol version.
+func AllSupport(v View, protocol uint32) (bool, error) {
+	members, err := v.Members()
+	return len(members) > 0 && !slices.ContainsFunc(members, func(m Member) bool { return m.Level < protocol }), err
+}
 
 // TooOld returns the refusal of a member whose protocol version is below MinProtocol.
 func TooOld(name string) error {

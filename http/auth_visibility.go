@@ -49,8 +49,8 @@ func (x *Exchange) MayReadTree(prefix string) bool {
 	return x.guard == nil || x.guard.Identity().DecideTree(acl.Read, acl.Key, x.Root()+prefix).Allowed
 }
 
-// hidesKeys reports whether, at revision, there is a key under prefix that the client may not read. For the anonymous
-// token the result depends only on its rules, so it does not reveal whether such a key exists.
+// hidesKeys reports whether, at revision, there is a key under prefix that the client may not read, and does not ignore.
+// For the anonymous token the result depends only on its rules, so it does not reveal whether such a key exists.
 func (x *Exchange) hidesKeys(prefix string, revision uint64) (hidden bool, err error) {
 	if x.MayReadTree(prefix) {
 		return false, nil
@@ -60,18 +60,25 @@ func (x *Exchange) hidesKeys(prefix string, revision uint64) (hidden bool, err e
 		return true, nil
 	}
 	prefix = who.Root + prefix
+	ignored, _ := x.Query.ignoredPatterns() // checkKeyRead has validated them
 	o := command.ReadOptions{Mode: command.ReadStale, MinRevision: revision, Held: true}
 	_, err = x.s.unguarded.Read(x.Context(), o, func(v command.View) error {
 		// The first key that an ACL rule covers gives the result for all following keys under that
-		// rule, so this loop needs only one seek per rule.
+		// rule, so this loop needs only one seek per rule and ignored folder.
 		hidden = false
 		for after, more := "", true; more; {
 			more = false
 			err := v.ScanKeysAt(command.Range{Prefix: prefix, After: after}, revision, func(key string, _ uint64) bool {
-				if hidden = !who.May(acl.Read, acl.Key, key); !hidden {
+				if who.May(acl.Read, acl.Key, key) {
 					after, more = who.Skip(acl.Key, key)
+					return false
 				}
-				return false
+				matched, isIgnored := ignored.Match(key[len(prefix):])
+				hidden, more = !isIgnored, isIgnored && len(key) > len(prefix+matched)
+				if more { // All keys in that folder are ignored.
+					after = prefix + matched + "/\xff"
+				}
+				return isIgnored && !more
 			})
 			if err != nil {
 				return err

@@ -176,7 +176,8 @@ func (x *Exchange) checkKeyRead(listing, counting bool) error {
 	case listing && x.Request.Header[ifMatch] != nil:
 		return BadRequest("Invalid If-Match: it only applies to a single key")
 	}
-	return nil
+	_, err := x.Query.ignoredPatterns()
+	return err
 }
 
 // readOne evaluates a read of one key.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/feed"
+	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
@@ -14,6 +15,7 @@ import (
 type changeList struct {
 	changes
 	prefix string
+	omit   string // the value of ParamOmit
 }
 
 // getChanges serves GET /v1/changes/PREFIX. It lists the changes of all keys under a prefix, oldest
@@ -23,17 +25,20 @@ func (s *Server) getChanges(x *Exchange) error {
 	// Mark the response even if no unreadable key exists now, because such a key may have been
 	// deleted or may be written later.
 	x.markRules(prefix)
-	if x.wantsFeed() {
+	if x.wantsFeed() && !x.Query.Has(ParamOmit) {
 		return s.getFeed(x, prefix)
 	}
 
 	opts, err := x.prefixReadOptions(prefix)
-	c := changeList{prefix: prefix}
+	c := changeList{prefix: prefix, omit: x.Query.Get(ParamOmit)}
 	if err == nil {
 		c.changes, err = x.readChanges(changesLimit)
 	}
 	if err == nil && x.Query.Among(ParamSet(ParamInit, ParamProgress)) != 0 {
 		err = BadRequest("Invalid init or progress: they only apply to a stream").Advise("add stream, or remove them")
+	}
+	if err == nil && x.Query.Has(ParamOmit) && (x.wantsFeed() || (c.omit != "prev" && c.omit != "values")) {
+		err = BadRequest("Invalid omit: it must be prev or values, and does not apply to a stream")
 	}
 	if err == nil && c.from == 0 {
 		err = BadRequest("Invalid from: give the first index to return, which must be 1 or more")
@@ -109,6 +114,18 @@ func (s *Server) getChanges(x *Exchange) error {
 	}
 }
 
+// describe is like feed.DescribeChange, without the parts that the request omits.
+func (c *changeList) describe(v command.View, ch *command.Change) (compact.Change, error) {
+	described, err := feed.DescribeChange(v, ch)
+	if c.omit != "" {
+		described.Prev = nil
+	}
+	if c.omit == "values" {
+		described.Record.Value = nil
+	}
+	return described, err
+}
+
 // findEnd counts the changes of the response, and sets the revisions of its first and last change.
 func (c *changeList) findEnd(v command.View) error {
 	c.begin()
@@ -122,8 +139,8 @@ func (c *changeList) findEnd(v command.View) error {
 			start = command.EndOf(ch.At.Revision - 1)
 		}
 		c.count, c.at = c.count+1, ch.At.Revision
-		described, err := feed.DescribeChange(v, ch)
-		for _, rec := range []*command.Record{&ch.Record, described.Prev} {
+		described, err := c.describe(v, ch)
+		for _, rec := range []*command.Record{&described.Record, described.Prev} {
 			if rec != nil {
 				size += entryOverhead + len(rec.Key) + len(rec.Value)*4/3
 			}
@@ -146,7 +163,7 @@ func (c *changeList) page(v command.View) (err error) {
 		if x.buffered() >= streamPiece {
 			return false, nil
 		}
-		described, err := feed.DescribeChange(v, ch)
+		described, err := c.describe(v, ch)
 		x.separate(r.to.count)
 		x.addChange(&described)
 		r.to.count++

@@ -91,7 +91,8 @@ func (d *deploy) decode() error {
 	x := d.x
 	body, err := x.ReadBody(maxDeployBody, "Deploy is too large", hintDeploySize)
 	revision, casErr := x.Query.Number(ParamCAS)
-	switch err = cmp.Or(err, casErr, CheckKey(d.prefix)); {
+	patterns, patternErr := x.Query.ignoredPatterns()
+	switch err = cmp.Or(err, casErr, patternErr, CheckKey(d.prefix)); {
 	case err != nil:
 		return err
 	case d.prefix != "" && !strings.HasSuffix(d.prefix, "/"):
@@ -112,12 +113,14 @@ func (d *deploy) decode() error {
 	switch {
 	case !d.cas && !d.Prune && len(d.Keys) == 0:
 		return BadRequest("Invalid request: the deploy has no keys").Advise("list the keys to set or delete in the field Keys")
+	case d.Prune && patterns != nil:
+		return BadRequest("Conflicting flags: ignore cannot be used with Prune").Advise("list the keys to keep in the field Ignore")
 	case !d.cas && !d.Prune:
 		return nil
 	case d.Prune && !x.MayReadTree(d.prefix):
 		return Forbidden(fmt.Sprintf("Permission denied: pruning needs to read all keys under %q", d.prefix), "use a narrower prefix, or another token")
 	}
-	d.condition = &command.PrefixCondition{Revision: revision, Ignore: d.Ignore}
+	d.condition = &command.PrefixCondition{Revision: revision, Ignore: d.Ignore, Patterns: patterns}
 	if d.prefix == "" && x.Root() != "" { // The token cannot see a key that is named like its root.
 		d.condition.Ignore = append(d.condition.Ignore, "")
 	}
@@ -264,8 +267,14 @@ func (d *deploy) addCondition(v command.View, c *command.Deploy) error {
 		c.Keys.Ops = append(checks, c.Keys.Ops...)
 		return err
 	}
+	supported, err := command.AllSupport(v, command.ProtocolPatterns)
+	if err != nil {
+		return err
+	} else if !supported {
+		cond.Patterns = nil // During an upgrade, the condition is stricter.
+	}
 	c.If, cond.Count = cond, 0
-	err := d.scanPlanned(v, func(string, uint64) bool { cond.Count++; return true })
+	err = d.scanPlanned(v, func(string, uint64) bool { cond.Count++; return true })
 	cond.Counted = err == nil
 	if errors.Is(err, command.ErrCompacted) {
 		return nil

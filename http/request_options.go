@@ -9,6 +9,7 @@ import (
 	"github.com/agnivade/levenshtein"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/pathmatch"
 )
 
 // Some request options ask for a guarantee, such as waiting for replication, a condition on a
@@ -42,7 +43,7 @@ var (
 	// ParamsOfConsistency are the parameters of a read that does not block.
 	ParamsOfConsistency = ParamsOfReads &^ ParamSet(ParamIndex)
 	// paramsUnimplemented are implemented by no route, but users of other systems try them.
-	paramsUnimplemented = ParamSet(ParamRate, ParamDryRun)
+	paramsUnimplemented = ParamSet(ParamDryRun)
 )
 
 // Request headers that promise something.
@@ -129,6 +130,21 @@ func (x *Exchange) AwaitIndex(t command.Target, o command.ReadOptions) error {
 	return err
 }
 
+// ignoredPatterns parses the parameter ignore, which has one pattern on each line.
+func (q *Query) ignoredPatterns() (pathmatch.Patterns, error) {
+	if q.Get(ParamIgnore) == "" {
+		return nil, nil
+	}
+	patterns := pathmatch.Patterns(strings.Split(q.Get(ParamIgnore), "\n"))
+	if len(q.Get(ParamIgnore)) > command.MaxIgnoredPatterns {
+		return nil, BadRequest("Invalid ignore: it is longer than " + strconv.Itoa(command.MaxIgnoredPatterns) + " bytes")
+	}
+	if invalid := patterns.FirstInvalid(); invalid != "" {
+		return nil, BadRequest("Invalid ignore: " + strconv.Quote(invalid) + " is not a pattern").Advise("use *, ? and [a-z]")
+	}
+	return patterns, nil
+}
+
 // Boolean parses a boolean parameter. A parameter that is present without a value is true.
 func (q *Query) Boolean(p Param) (bool, error) {
 	if q.Get(p) == "" {
@@ -161,6 +177,9 @@ var otherRangeNames = map[string]Param{"start": ParamAfter, "end": ParamBefore, 
 func checkSpelling(method, name string, allowed Params) error {
 	if p, ok := otherRangeNames[name]; ok && allowed&paramsOfRange == paramsOfRange {
 		return BadRequest("Invalid parameter " + name + ": a listing takes after, before, reverse and limit").Advise("use " + paramNames[p])
+	}
+	if name == "rate" {
+		return BadRequest(`Unsupported parameter "rate": no endpoint implements it`).Advise("remove it")
 	}
 	options, letters := allowed&(paramsAlwaysChecked|paramsCheckedOnReads|paramsCheckedOnWrites), strings.ToLower(wordSeparators.Replace(name))
 	if method != nethttp.MethodGet && method != nethttp.MethodHead {

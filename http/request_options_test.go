@@ -442,7 +442,7 @@ func TestPutBulk_WaitsForJournals(t *testing.T) {
 var paramsHarmless = paramsEverywhere | ParamSet(
 	ParamStale, ParamWait, ParamRecurse, ParamKeys, ParamCount, ParamRaw, ParamQ, ParamIn, ParamMatch, ParamSession,
 	ParamID, ParamAddress, ParamSite, ParamConfirm, ParamForce, ParamAccessor, ParamPolicy, ParamRole,
-	ParamServiceName, ParamAuthMethod, ParamPartial, ParamHeld, ParamBehind, ParamKeep, ParamMaxSteps,
+	ParamServiceName, ParamAuthMethod, ParamPartial, ParamHeld, ParamBehind, ParamKeep, ParamMaxSteps, ParamIgnore, ParamOmit,
 )
 
 func TestDeleteKey_RecursesOnlyIfAsked(t *testing.T) {

@@ -71,7 +71,8 @@ const (
 	ParamUntil
 	ParamMaxSteps
 	ParamTTL
-	ParamRate
+	ParamIgnore
+	ParamOmit
 	ParamDryRun
 	ParamPartial
 	ParamHeld
@@ -142,7 +143,8 @@ var paramNames = [numParams]string{
 
 	ParamMaxSteps: "max_steps",
 	ParamTTL:      "ttl",
-	ParamRate:     "rate",
+	ParamIgnore:   "ignore",
+	ParamOmit:     "omit",
 	ParamDryRun:   "dry_run",
 
 	ParamPartial: "partial",

@@ -85,7 +85,7 @@ func (rt *route) hasDryRun() bool {
 // The sets of parameters that routeTable uses, in addition to those of reads and waits.
 var (
 	paramsOfGetKey = ParamsOfReads | paramsOfRange |
-		ParamSet(ParamRecurse, ParamKeys, ParamCount, ParamSeparator, ParamRaw, ParamRev, ParamSession, ParamHeld)
+		ParamSet(ParamRecurse, ParamKeys, ParamCount, ParamSeparator, ParamRaw, ParamRev, ParamSession, ParamHeld, ParamIgnore)
 	paramsOfPutKey = ParamsOfWaits |
 		ParamSet(ParamCAS, ParamFlags, ParamAcquire, ParamRelease, ParamStrict, ParamTTL, ParamIncr, ParamMin, ParamMax, ParamRenew)
 	// Consul's clients send paramsOfConsulStatus to the status routes. Consul does not apply them there either.
@@ -110,7 +110,7 @@ func (s *Server) routeTable() []route {
 		// A transaction does not block.
 		{"PUT", "/v1/txn", s.putTxn, RuleData, Options{Params: ParamsOfConsistency | ParamsOfWaits, Idempotent: true, Edge: true, Effects: CheckedOnRequest}},
 		{"PUT", "/v1/deploy/*prefix", s.putDeploy, RuleData, Options{
-			Params: ParamsOfWaits | ParamSet(ParamCAS), Idempotent: true, Edge: true, Effects: AlwaysChecked,
+			Params: ParamsOfWaits | ParamSet(ParamCAS, ParamIgnore), Idempotent: true, Edge: true, Effects: AlwaysChecked,
 		}},
 		{"POST", "/v1/plan/keys", asDryRun(s.planKeys), RuleData, Options{Edge: true, Effects: onlyChecked}},
 		{"GET", "/v1/search/*prefix", s.getSearch, RuleData, Options{
@@ -123,7 +123,7 @@ func (s *Server) routeTable() []route {
 			Params: ParamsOfReads | ParamSet(ParamFrom, ParamTo, ParamLimit, ParamIn, ParamRecurse), Edge: true,
 		}},
 		{"GET", "/v1/changes/*prefix", s.getChanges, RuleData, Options{
-			Params: ParamsOfReads | ParamSet(ParamFrom, ParamTo, ParamLimit, ParamStream, ParamInit, ParamProgress, ParamHeld),
+			Params: ParamsOfReads | ParamSet(ParamFrom, ParamTo, ParamLimit, ParamStream, ParamInit, ParamProgress, ParamHeld, ParamOmit),
 			Edge:   true,
 		}},
 

@@ -51,7 +51,7 @@ var (
 // AddRoutes serves the routes of journals, the backup, undo and restore. An edge needs no backend.
 func AddRoutes(s *http.Server, backend Backend) {
 	a := &api{s, backend}
-	s.Handle("POST", "/v1/journaled/*prefix", a.postJournaled, http.RuleData, http.Options{Edge: true})
+	s.Handle("POST", "/v1/journaled/*prefix", a.postJournaled, http.RuleData, http.Options{Params: http.ParamSet(http.ParamIndex), Edge: true})
 
 	// Reading a journal requires acl:write because, like a snapshot file, it contains all
 	// data, including the tokens.

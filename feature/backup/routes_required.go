@@ -134,20 +134,21 @@ func (a *api) postJournaled(x *http.Exchange) error {
 	return x.ReplyOrFail(true, err)
 }
 
-// awaitRequired waits until the journals that are required for keys under prefix have the current revision, and
-// reports whether there are any.
+// awaitRequired waits until the journals that are required for keys under prefix have the revision in the parameter
+// index, or else the current one. It reports whether there are any such journals.
 func (a *api) awaitRequired(x *http.Exchange, prefix string) (required bool, err error) {
-	var barrier command.Command
-	_, err = a.server.Unguarded().Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
-		all, _, err := command.ReadJournalRequirements(v)
-		if len(all) > 0 || a.server.IsEdge() {
-			barrier = command.JournalBarrier(prefix, v.Revision())
-		}
-		return err
-	})
-	if err != nil || barrier == nil {
+	revision, err := x.Query.Number(http.ParamIndex)
+	mayRequire := true
+	if err == nil && revision == 0 { // Only this read needs the node to have caught up.
+		_, err = a.server.Unguarded().Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
+			all, _, err := command.ReadJournalRequirements(v)
+			revision, mayRequire = v.Revision(), len(all) > 0 || a.server.IsEdge()
+			return err
+		})
+	}
+	if err != nil || !mayRequire {
 		return false, err
 	}
-	res, err := x.Store.Propose(x.Context(), barrier)
+	res, err := x.Store.Propose(x.Context(), command.JournalBarrier(prefix, revision))
 	return res.NeedsJournal, cmp.Or(err, res.Err)
 }
