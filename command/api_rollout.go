@@ -8,6 +8,9 @@ type RolloutSpec struct {
 	ID string `json:",omitempty"`
 	// From is the prefix of the new version. To is the prefix of each site, and contains SitePlaceholder.
 	From, To string
+	// Layers lists further prefixes of the new version. A key under a later one replaces the key with the same name
+	// under From or an earlier one. From and Layers may contain SitePlaceholder.
+	Layers []string `json:",omitempty"`
 	// Sites lists site selectors.
 	Sites []string
 	// Exclude lists selectors of sites that are skipped although Sites selects them.
@@ -27,6 +30,9 @@ type RolloutSpec struct {
 	// Force confirms the rollout's hazards.
 	Force bool `json:",omitempty"`
 }
+
+// Sources returns From and Layers.
+func (s RolloutSpec) Sources() []string { return append([]string{s.From}, s.Layers...) }
 
 // PinLabel is the label that pins a site. All rollouts skip the site, except the one whose ID is the label's value.
 const PinLabel = "rollout.pin"
@@ -67,7 +73,7 @@ type Rollout struct {
 	RolloutSpec
 	State   RolloutState
 	Created time.Time
-	// Index is the revision at which the version was read. Keys and Bytes are its size.
+	// Index is the revision at which the version was read. Keys and Bytes are its size, at the site where it is largest.
 	Index       uint64
 	Keys, Bytes int
 	// Wave is the number of the current wave, counted from 1.

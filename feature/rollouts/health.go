@@ -19,6 +19,8 @@ func conditions(all []rollout.Summary) []command.Condition {
 	for _, r := range all {
 		var kind *condition.Kind
 		switch {
+		case r.Halted && !r.Resolved && r.State == command.RolloutRolledBack && !r.Inexact && r.Failing == 0:
+			kind = condition.RolloutRolledBack
 		case r.Halted && !r.Resolved:
 			kind = condition.RolloutHalted
 		case r.Failing > 0:

@@ -22,6 +22,9 @@ func TestConditions_NameRolloutsThatNeedAnOperator(t *testing.T) {
 		{roll(command.Rollout{State: command.RolloutRunning}, 0, time.Hour), "rollout_stalled:r"},
 		{roll(command.Rollout{State: command.RolloutRollingBack, Halted: true}, 0, 0), "rollout_halted:r"},
 		{roll(command.Rollout{State: command.RolloutRolledBack, Halted: true, Resolved: true}, 0, 0), ""},
+		{roll(command.Rollout{State: command.RolloutRolledBack, Halted: true}, 0, 0), "rollout_rolled_back:r"},
+		{roll(command.Rollout{State: command.RolloutRolledBack, Halted: true}, 1, 0), "rollout_halted:r"},
+		{roll(command.Rollout{State: command.RolloutRolledBack, Halted: true, Inexact: true}, 0, 0), "rollout_halted:r"},
 		{roll(command.Rollout{State: command.RolloutPaused}, 0, 0), "rollout_waiting:r"},
 		{roll(command.Rollout{State: command.RolloutComplete, Reason: "failing"}, 1, 0), "rollout_failing:r"},
 	} {

@@ -114,6 +114,9 @@ func (a api) start(x *http.Exchange, q rollout.Request) (any, error) {
 	if err := authorize(x, &q); err != nil {
 		return nil, err
 	}
+	if err := checkLayers(x, q.Spec); err != nil {
+		return nil, err
+	}
 	if q.Changes() {
 		if err := a.review(x, &q); err != nil {
 			return nil, err
@@ -121,10 +124,25 @@ func (a api) start(x *http.Exchange, q rollout.Request) (any, error) {
 	}
 	r, err := a.ask(x, q)
 	if err == nil && q.Changes() {
-		x.NoteObject(r.ID, fmt.Sprintf("rollout from %s to %s", r.From, r.To))
+		x.NoteObject(r.ID, fmt.Sprintf("rollout from %s to %s", strings.Join(r.Sources(), " and "), r.To))
 		x.NoteChange("rollout", nil, r.RolloutSpec)
 	}
 	return r, err
+}
+
+// checkLayers rejects a layered rollout during an upgrade, because an older leader would ignore or misread its layers.
+func checkLayers(x *http.Exchange, spec command.RolloutSpec) error {
+	if !rollout.IsLayered(spec) {
+		return nil
+	}
+	_, err := x.Store.Read(x.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
+		supported, err := command.AllSupport(v, command.ProtocolLayers)
+		if err == nil && !supported {
+			return command.ErrCommandLevel.With("a rollout with several sources, or one for each site, needs all members to be upgraded")
+		}
+		return err
+	})
+	return err
 }
 
 // review reviews the start of a rollout. It sets Force if the request accepts the hazards that need it.
@@ -193,7 +211,8 @@ func mayBeLimited(who *acl.Identity) bool {
 }
 
 func mayReadRollout(x *http.Exchange, spec command.RolloutSpec) bool {
-	return x.Root() == "" && x.MayReadTree(spec.From) && x.MayReadTree(rollout.TargetRoot(spec))
+	unreadable := func(prefix string) bool { return !x.MayReadTree(prefix) }
+	return x.Root() == "" && !slices.ContainsFunc(append(rollout.SourceRoots(spec), rollout.TargetRoot(spec)), unreadable)
 }
 
 // visibleRollout removes the prefixes, sizes and reasons from a rollout whose keys the client may not read. Its
@@ -202,7 +221,7 @@ func visibleRollout(x *http.Exchange, r command.Rollout) command.Rollout {
 	if mayReadRollout(x, r.RolloutSpec) {
 		return r
 	}
-	r.From, r.To, r.Keys, r.Bytes = command.Hidden, command.Hidden, 0, 0
+	r.From, r.To, r.Layers, r.Keys, r.Bytes = command.Hidden, command.Hidden, nil, 0, 0
 	http.RedactProblem(&r.Reason)
 	for i := range r.Targets {
 		http.RedactProblem(&r.Targets[i].Reason)

@@ -20,7 +20,12 @@ var (
 	})
 	RolloutHalted = declare(Kind{
 		Code: "rollout_halted", Severity: command.SeverityWarning, Area: "rollouts", Alert: "HoldfastRolloutHalted", For: time.Minute, Private: true,
-		Summary: "a site's failure has halted the rollout",
+		Summary: "a site's failure has halted the rollout, and not all sites work with their previous version",
+		Remedy:  "see holdfast rollout status ID, and then roll out a corrected version or delete the rollout",
+	})
+	RolloutRolledBack = declare(Kind{
+		Code: "rollout_rolled_back", Severity: command.SeverityNote, Area: "rollouts", Alert: "HoldfastRolloutHalted", For: time.Minute, Private: true,
+		Summary: "a site's failure has halted the rollout, and all sites have their previous version back",
 		Remedy:  "see holdfast rollout status ID, and then roll out a corrected version or delete the rollout",
 	})
 	RolloutFailing = declare(Kind{

@@ -42,7 +42,8 @@ function summary(r) {
     h("div.stack",
       r.Reason && notice(toneOf(r), r.Halted ? `Halted in wave ${r.Wave}:` : "Status:", h("bdi.whole", r.Reason)),
       h("div.card", facts({
-        State: stateOf(r), From: name(r.From), To: name(r.To), Sites: r.Sites.join(", "), Started: moment(r.Created), "Bake time": r.Bake,
+        State: stateOf(r), From: name([r.From, ...r.Layers ?? []].join(", ")), To: name(r.To),
+        Sites: r.Sites.join(", "), Started: moment(r.Created), "Bake time": r.Bake,
         "Allowed failures": r.MaxFailures ?? "0",
         Version: `${plural(r.Keys, "key")}, ${size(r.Bytes)}, revision ${number(r.Index)}`,
       }))),

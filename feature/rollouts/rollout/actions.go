@@ -2,6 +2,7 @@ package rollout
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -38,7 +39,7 @@ func (d *round) act(q Request) ([]*step, error) {
 	switch {
 	case err != nil:
 		return nil, err
-	case r.From != q.Spec.From || r.To != q.Spec.To:
+	case !slices.Equal(r.Sources(), q.Spec.Sources()) || r.To != q.Spec.To:
 		return nil, conflict(r, "its prefixes are not those for which the request was authorized")
 	case q.Action == Delete:
 		return d.remove(r)

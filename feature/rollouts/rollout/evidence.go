@@ -86,7 +86,7 @@ func (s *state) firstIndex(r *record, site, prefix string) (uint64, error) {
 	switch {
 	case name == "":
 		return 0, err
-	case rec.Previous == r.Version:
+	case r.hadVersion(site):
 		return lastChange(s.view, prefix)
 	}
 	return rec.Index, nil
@@ -95,18 +95,18 @@ func (s *state) firstIndex(r *record, site, prefix string) (uint64, error) {
 // findChanged returns the first name that matches among the keys that r has changed at a written site, or "". If it has
 // changed none, each key stands for the version.
 func (s *state) findChanged(r *record, site string, matches func(name string) bool) (first string, _ error) {
-	given, err := s.version(r.Version)
+	given, err := s.versionAt(r, site)
 	if err != nil {
 		return "", err
 	}
-	previous, err := s.version(r.sites[site].Previous)
+	previous, err := s.versionBefore(site, r.sites[site])
 	if err != nil {
 		return "", err
 	}
 	for _, keys := range []version{given, previous} {
 		for name := range keys {
 			sortsFirst := name != "" && (first == "" || name < first)
-			if sortsFirst && matches(name) && (r.sites[site].Previous == r.Version || !keyplan.Same(given[name], previous[name])) {
+			if sortsFirst && matches(name) && (r.hadVersion(site) || !keyplan.Same(given[name], previous[name])) {
 				first = name
 			}
 		}
@@ -139,7 +139,7 @@ func (d *round) failure(r *record, site string, from uint64) (string, error) {
 	rec, reports := r.sites[site], d.reportsFor(r, site)
 	for _, rep := range reports {
 		// If the site already had the version, the index does not tell whether a past failure preceded the rollout.
-		mayBeOlder := rec.Previous == r.Version || rep.FailedIndex < from
+		mayBeOlder := r.hadVersion(site) || rep.FailedIndex < from
 		lasts := isFailing(rep) && rep.Index >= rep.FailedIndex
 		if rep.FailedIndex == 0 || (mayBeOlder && !lasts) || !rec.failureCounts(rep, reports) {
 			continue
@@ -165,7 +165,7 @@ func (d *round) examine(r *record, site string, p *siteProgress) error {
 	// Once history is compacted, a later delete no longer shows in the index.
 	written, compacted := r.sites[site].Index, p.examined < d.view.OldestRevision() && index <= d.view.OldestRevision()
 	if index > max(p.index, written) || compacted {
-		want, err := d.version(r.Version)
+		want, err := d.versionAt(r, site)
 		if err != nil {
 			return err
 		}
@@ -271,7 +271,7 @@ func (d *round) weighReports(r *record, site string, p *siteProgress) (verdict, 
 			if rep.State == command.SiteFailed {
 				v.reason += ", and is failing: " + cmp.Or(rep.Reason, noReason)
 			}
-		case heard.After(p.written), rep.Index >= first && rec.Previous != r.Version: // the version may have stopped it
+		case heard.After(p.written), rep.Index >= first && !r.hadVersion(site): // the version may have stopped it
 			v.reason = reporter(rep) + " has stopped reporting"
 		}
 	}

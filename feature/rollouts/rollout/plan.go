@@ -18,16 +18,17 @@ const (
 	defaultMinReports = 80
 	maxID             = 40
 	maxWaves          = 32
+	maxSources        = 16
 	// maxPreviousBytes limits the total size of the different versions that the sites have when a rollout starts.
 	maxPreviousBytes = 64 << 20
 )
 
 // checkSpec returns an error if spec is wrong whatever the state of the cluster is.
 func checkSpec(spec *command.RolloutSpec) error {
-	if _, err := siterules.CheckPlaceholders(spec.To); err != nil {
-		return err
-	}
-	for _, prefix := range []string{spec.From, spec.To} {
+	for _, prefix := range append(spec.Sources(), spec.To) {
+		if _, err := siterules.CheckPlaceholders(prefix); err != nil {
+			return err
+		}
 		if !strings.HasSuffix(prefix, "/") || prefix[0] == '/' || strings.Contains(prefix, "//") ||
 			command.Validate(&command.DeleteTree{Prefix: prefix}) != nil {
 			return fmt.Errorf("%.80q is not a prefix such as release/app/, which ends with one slash and does not begin with one", prefix)
@@ -38,8 +39,8 @@ func checkSpec(spec *command.RolloutSpec) error {
 		return fmt.Errorf("the ID %.80q must have up to %d letters, digits, dots, dashes and underscores, and must not be \"plan\"", spec.ID, maxID)
 	case !siterules.HasSitePlaceholder(spec.To):
 		return fmt.Errorf("the target %q lacks %s, so all sites would get the version at once", spec.To, command.SitePlaceholder)
-	case siterules.MentionsSite(spec.From):
-		return fmt.Errorf("the source %q cannot depend on the site", spec.From)
+	case len(spec.Sources()) > maxSources:
+		return fmt.Errorf("it has more than %d sources", maxSources)
 	case err != nil || bake < 0:
 		return fmt.Errorf("it needs a bake time such as 10m, but has %.80q", spec.Bake)
 	case spec.MinReports < 0 || spec.MinReports > 100:
@@ -106,7 +107,10 @@ func (s *state) checkConflicts(r *record) error {
 	if err != nil {
 		return err
 	}
-	own = keyrecord.NewSubset(append(own, r.From)...)
+	for _, site := range s.unwritten(r) {
+		own = append(own, r.sources(site)...)
+	}
+	own = keyrecord.NewSubset(own...)
 	for _, o := range s.rollouts {
 		if o.ID == r.ID {
 			return command.ErrRolloutConflict.With("rollout %s exists already", o.ID)
@@ -127,7 +131,9 @@ func (s *state) checkConflicts(r *record) error {
 type plan struct {
 	record
 	encoded []byte // the version
+	unused  string // a source that depends on the site, and has no keys for any
 	changes map[string]command.RolloutTarget
+	keys    map[string]int // the number that each site gets
 
 	previous      map[string]bool // the hashes of the sites' versions
 	previousBytes int
@@ -151,7 +157,7 @@ func (s *state) plan(q Request) (*plan, error) {
 	spec.MinReports = cmp.Or(spec.MinReports, defaultMinReports)
 
 	p := &plan{
-		changes: map[string]command.RolloutTarget{}, previous: map[string]bool{},
+		changes: map[string]command.RolloutTarget{}, previous: map[string]bool{}, keys: map[string]int{},
 		RolloutSpec: spec, State: command.RolloutPlanned, Index: s.view.Revision(), Wave: 1,
 		Recovery: s.recovery, sites: map[string]siteRecord{},
 	}
@@ -166,12 +172,12 @@ func (s *state) plan(q Request) (*plan, error) {
 		return nil, err
 	}
 
-	want, err := s.readSource(p)
+	versionAt, err := s.readSources(p)
 	if err != nil {
 		return nil, err
 	}
 	for _, site := range sites {
-		if err := s.planSite(p, site, want); isObstacle(err) {
+		if err := s.planSite(p, site, versionAt(site)); isObstacle(err) {
 			return nil, obstaclef("at site %s, %w", site, err)
 		} else if err != nil {
 			return nil, err
@@ -204,7 +210,7 @@ func (s *state) plan(q Request) (*plan, error) {
 func (d *round) missesPrograms(p *plan) (others bool) {
 	for site, t := range p.changes {
 		reports := d.reports(site)
-		if t.Creates < p.Keys || t.Deletes > 0 ||
+		if t.Creates < p.keys[site] || t.Deletes > 0 ||
 			slices.ContainsFunc(reports, func(rep command.SiteReport) bool { return overlap(rep.Prefix, p.prefix(site)) }) {
 			return false
 		}
@@ -213,31 +219,45 @@ func (d *round) missesPrograms(p *plan) (others bool) {
 	return others
 }
 
-// readSource returns the new version, and describes it in p.
-func (s *state) readSource(p *plan) (version, error) {
-	want, err := readVersion(s.view, p.From)
-	if err != nil {
-		return nil, err
-	} else if len(want) == 0 {
-		return nil, obstaclef("the source %q has no keys", p.From)
+// readSources stores the new version in p, and returns the keys that it has for each site.
+func (s *state) readSources(p *plan) (func(site string) version, error) {
+	if IsLayered(p.RolloutSpec) {
+		b, err := s.readBundle(p)
+		p.encoded, p.Version = b.flatten().encode()
+		return b.at, err
 	}
-	for _, m := range s.mirrors {
-		if m.Copy.Unfinished && m.Overlaps(command.Scope{Prefix: p.From}) {
-			return nil, obstaclef("a mirror has not finished copying the source %q", p.From)
-		}
-	}
-	for _, name := range names(want) {
-		rec := want[name]
-		if rec.TTL != 0 || rec.Session != "" {
-			return nil, obstaclef("the source key %q has a TTL or a lock, which a rollout cannot copy", rec.Key)
-		}
-		p.Keys, p.Bytes = p.Keys+1, p.Bytes+len(name)+len(rec.Value)
+	want, err := s.readSource(p.From)
+	if err == nil && len(want) == 0 {
+		err = obstaclef("the source %q has no keys", p.From)
 	}
 	p.encoded, p.Version = want.encode()
-	return want, nil
+	return func(string) version { return want }, err
+}
+
+// readSource returns the keys under a prefix, or an obstacle if a rollout cannot copy them.
+func (s *state) readSource(prefix string) (version, error) {
+	keys, err := readVersion(s.view, prefix)
+	if err != nil {
+		return nil, err
+	}
+	for _, m := range s.mirrors {
+		if m.Copy.Unfinished && m.Overlaps(command.Scope{Prefix: prefix}) {
+			return nil, obstaclef("a mirror has not finished copying the source %q", prefix)
+		}
+	}
+	for _, name := range names(keys) {
+		if rec := keys[name]; rec.TTL != 0 || rec.Session != "" {
+			return nil, obstaclef("the source key %q has a TTL or a lock, which a rollout cannot copy", rec.Key)
+		}
+	}
+	return keys, nil
 }
 
 func (s *state) planSite(p *plan, site string, want version) error {
+	if err := checkGivable(want); err != nil {
+		return err
+	}
+	p.keys[site], p.Keys, p.Bytes = len(want), max(p.Keys, len(want)), max(p.Bytes, want.size())
 	have, err := s.readTarget(&p.record, site)
 	if err != nil {
 		return err
@@ -249,7 +269,12 @@ func (s *state) planSite(p *plan, site string, want version) error {
 	if err != nil {
 		return err
 	}
-	if encoded, hash := have.encode(); !p.previous[hash] {
+	encoded, hash := have.encode()
+	bundled, err := s.findBundle(&p.record, site, hash)
+	if err != nil {
+		return err
+	}
+	if bundled == "" && !p.previous[hash] {
 		p.previous[hash] = true
 		p.previousBytes += len(encoded)
 		if p.previousBytes > maxPreviousBytes {
@@ -290,7 +315,7 @@ func (s *state) noteOwnKeys(p *plan, site string, have, want version) error {
 			p.discarded.add(have[name].Key)
 		}
 	}
-	repeats := slices.ContainsFunc(earlier, func(o *record) bool { return o.From == p.From && o.To == p.To })
+	repeats := slices.ContainsFunc(earlier, func(o *record) bool { return slices.Equal(o.Sources(), p.Sources()) && o.To == p.To })
 	all := len(have) > 0 && p.changes[site].Deletes == len(have)
 	most := 2*deleted > len(have) && 2*lostValues(have, want) > len(have)
 	if most || (all && (deleted > 0 || !repeats)) {

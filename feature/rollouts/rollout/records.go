@@ -25,7 +25,7 @@ const (
 // record is the stored form of a rollout. It changes a few times for each wave, and has no Targets.
 type record struct {
 	command.Rollout
-	// Order is the revision before the rollout was stored, and Version the hash of its keys.
+	// Order is the revision before the rollout was stored, and Version the hash of its keys, or of their bundle.
 	Order   uint64
 	Version string
 	// Author has started the rollout, or has asked for its rollback.
@@ -64,6 +64,10 @@ type siteRecord struct {
 	Wave int
 	// Previous is the hash of the keys that the site had before.
 	Previous string
+	// PreviousIn is the hash of a bundle that has those keys, if they are not stored by themselves.
+	PreviousIn string `json:",omitempty"`
+	// Version is the hash of the keys that the site gets from the rollout's bundle, if it has one.
+	Version string `json:",omitempty"`
 	// Index is the revision at which the site got the version. A stored 0 means the revision that wrote this record.
 	Index   uint64 `json:",omitempty"`
 	Failure string `json:",omitempty"`
@@ -107,6 +111,7 @@ type state struct {
 	recovery uint64
 	rollouts []*record // oldest first
 	versions map[string]version
+	bundles  map[string]bundle
 	schemas  *valueschema.Set
 
 	// readFleet sets these fields.
@@ -116,7 +121,7 @@ type state struct {
 }
 
 func readState(v command.View, lastJump uint64) (*state, error) {
-	s := &state{view: v, recovery: max(v.Restored(), lastJump), versions: map[string]version{}}
+	s := &state{view: v, recovery: max(v.Restored(), lastJump), versions: map[string]version{}, bundles: map[string]bundle{}}
 	err := decodeAll(v, settingsOfRecords, func(_ string, revision uint64, r record) {
 		r.revision = revision
 		s.rollouts = append(s.rollouts, &r)

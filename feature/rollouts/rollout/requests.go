@@ -173,6 +173,9 @@ func (e *Engine) plan(ctx context.Context, q Request) (p *plan, status command.R
 		addReason(&status, fmt.Sprintf("the target %q may be mistyped: no selected site has keys there or reports on it, but some report on other prefixes; see holdfast sites reports",
 			p.To))
 	}
+	if p.unused != "" {
+		addReason(&status, fmt.Sprintf("the source %q has no keys for any site", p.unused))
+	}
 	var failing sample
 	for i := range status.Targets {
 		t := &status.Targets[i]

@@ -61,7 +61,7 @@ func (s *state) forget(gone []*record, keep string) (changes []command.SettingCh
 		}
 		used[r.Version] = true
 		for _, rec := range r.sites {
-			used[rec.Previous] = true
+			used[rec.Previous], used[rec.PreviousIn] = true, true
 		}
 	}
 	err = s.view.Settings(settingsOfVersions, "", func(v command.Setting) bool {

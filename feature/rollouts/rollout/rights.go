@@ -22,7 +22,10 @@ func TargetRoot(spec command.RolloutSpec) string {
 
 // Access returns a command that needs the access to keys that the Engine does not check. It must never be proposed.
 func (q *Request) Access() command.Command {
-	ops := []command.TxnOp{{Verb: command.VerbGetTree, Key: q.Spec.From}}
+	var ops []command.TxnOp
+	for _, root := range SourceRoots(q.Spec) {
+		ops = append(ops, command.TxnOp{Verb: command.VerbGetTree, Key: root})
+	}
 	if !q.Limited {
 		ops = append(ops, command.TxnOp{Verb: command.VerbDeleteTree, Key: TargetRoot(q.Spec)})
 	}
@@ -73,7 +76,8 @@ func (s *state) authorize(r *record, q Request) error {
 		return nil
 	}
 	denied := command.ErrForbidden.With("rollout %s was started by an operator, or the token may not read its source and write all its targets", r.ID)
-	if r.Writable == nil || !q.Rights.DecideTree(acl.Read, acl.Key, r.From).Allowed {
+	unreadable := func(prefix string) bool { return !q.Rights.DecideTree(acl.Read, acl.Key, prefix).Allowed }
+	if r.Writable == nil || slices.ContainsFunc(SourceRoots(r.RolloutSpec), unreadable) {
 		return denied
 	}
 	if err := s.loadSites(r); err != nil {

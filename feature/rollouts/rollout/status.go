@@ -32,6 +32,7 @@ const (
 	unwatched caveat = iota + 1
 	partlyTested
 	alreadyFailing
+	edited
 	vanished
 	unverifiable
 	unconfirmed
@@ -43,6 +44,7 @@ var caveatFormats = [...]string{
 	unwatched:      "health was not watched at %s, where a program reports only when it is run",
 	partlyTested:   "the version was only partly tested at %s (a program has not run, or none reports on a changed key)",
 	alreadyFailing: "already failing before this version, which is excused if another site is healthy with it: %s",
+	edited:         "the keys were changed afterwards at %s, and differ from the version",
 	vanished:       "%s went offline after getting the version, which may be the cause",
 	unverifiable:   "the rollback cannot be verified at %s (offline, or with a program that is not running or does not report)",
 	unconfirmed:    "the rollback is not yet confirmed at %s",
@@ -176,6 +178,8 @@ func (d *round) siteStatus(r *record, site string) (verdict, error) {
 		v.reason = cmp.Or(v.reason, "its keys have been changed")
 		if len(later) > 0 {
 			v.reason = "it has the version of rollout " + later[len(later)-1].ID
+		} else {
+			v.caveat = edited
 		}
 		return v, err
 	}
@@ -202,7 +206,7 @@ func (d *round) siteStatus(r *record, site string) (verdict, error) {
 // Summary is the status of one rollout for monitoring.
 type Summary struct {
 	command.Rollout
-	// Failing counts the sites at which the completed version is failing.
+	// Failing counts the sites at which the completed version is failing, or the one that a halt has restored.
 	Failing int
 	// Waiting is the time for which the rollout has needed reports or an operator.
 	Waiting time.Duration
@@ -223,14 +227,16 @@ func (d *round) summarize() (all []Summary, m Metrics) {
 	for _, r := range d.rollouts {
 		p := d.memory[r.ID]
 		s := Summary{Rollout: d.summary(r), Failing: p.failing, Waiting: d.now.Sub(cmp.Or(p.stuckSince, d.now))}
-		all = append(all, s)
 		if !r.State.Over() {
 			m.Active++
 		}
 		if d.haltStands(r) {
 			m.Halted, m.FailedSites = m.Halted+1, m.FailedSites+r.Counts[command.SiteFailed]
+			s.Failing = d.countFailingRestores(r)
+		} else {
+			m.FailedSites += s.Failing
 		}
-		m.FailedSites += s.Failing
+		all = append(all, s)
 		m.Waiting = max(m.Waiting, s.Waiting)
 	}
 	return all, m

@@ -69,3 +69,16 @@ func (d *round) verifyRollback(r *record, site string) (worst caveat, reason str
 	}
 	return worst, reason, nil
 }
+
+// countFailingRestores counts the sites that fail with the keys which the rollback of r has restored, or cannot be checked.
+func (d *round) countFailingRestores(r *record) (n int) {
+	if d.loadSites(r) != nil {
+		return 1
+	}
+	for site := range r.sites {
+		if worst, _, err := d.verifyRollback(r, site); worst == restoreFailed || err != nil {
+			n++
+		}
+	}
+	return n
+}

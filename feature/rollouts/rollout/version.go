@@ -32,6 +32,14 @@ func readVersion(v command.View, prefix string) (version, error) {
 	return keys, err
 }
 
+// size returns the bytes of the names and the values.
+func (v version) size() (bytes int) {
+	for name, rec := range v {
+		bytes += len(name) + len(rec.Value)
+	}
+	return bytes
+}
+
 // encode returns the version as an encoded transaction that sets its keys, and the hash of those bytes.
 func (v version) encode() (encoded []byte, hash string) {
 	txn := command.Txn{Ops: make([]command.TxnOp, 0, len(v))}

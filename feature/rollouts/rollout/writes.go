@@ -1,6 +1,7 @@
 package rollout
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,8 +33,10 @@ func (s *state) checkMirrors(prefix string) error {
 // readTarget returns the keys that a site has, or an obstacle if r cannot write there.
 func (s *state) readTarget(r *record, site string) (version, error) {
 	prefix := r.prefix(site)
-	if overlap(prefix, r.From) {
-		return nil, obstaclef("the target %q overlaps the source %q", prefix, r.From)
+	for _, source := range r.sources(site) {
+		if overlap(prefix, source) {
+			return nil, obstaclef("the target %q overlaps the source %q", prefix, source)
+		}
 	}
 	if p := s.policies.Select(site, s.labels[site]); !p.Subset(site).Covers(prefix) {
 		return nil, obstaclef("the site does not hold %q, because of the site policy %q", prefix, p.Site)
@@ -68,13 +71,29 @@ func (s *state) replace(prefix string, have, want version) ([]command.TxnOp, err
 	return ops, nil
 }
 
+// checkGivable returns an obstacle unless a site can get the merged keys of its sources.
+func checkGivable(want version) error {
+	switch {
+	case len(want) == 0:
+		return obstaclef("the sources have no keys")
+	case len(want) > command.MaxDeployKeys:
+		return obstaclef("the sources have more than %d keys, which is the limit of a deploy", command.MaxDeployKeys)
+	}
+	return nil
+}
+
 // give returns the step that gives a site r's version, and stores the previous one.
 func (d *round) give(r *record, site string) (*step, error) {
 	have, err := d.readTarget(r, site)
 	if err != nil {
 		return nil, err
 	}
-	want, err := d.version(r.Version)
+	want, err := d.versionAt(r, site)
+	var given string
+	if err == nil && IsLayered(r.RolloutSpec) {
+		_, given = want.encode()
+		err = cmp.Or(d.checkBundled(r, site), checkGivable(want))
+	}
 	if err == nil && r.State == command.RolloutComplete {
 		want, err = d.withOwnKeys(r, site, have, want)
 	} else if err == nil && !r.Force {
@@ -84,7 +103,10 @@ func (d *round) give(r *record, site string) (*step, error) {
 		return nil, err
 	}
 	previous, hash := have.encode()
-	rec := siteRecord{Wave: r.Wave, Previous: hash, Late: r.Proven, baseline: d.takeBaseline(r, site, have)}
+	rec := siteRecord{Wave: r.Wave, Previous: hash, Version: given, Late: r.Proven, baseline: d.takeBaseline(r, site, have)}
+	if rec.PreviousIn, err = d.findBundle(r, site, hash); err != nil {
+		return nil, err
+	}
 	if maps.EqualFunc(have, want, keyplan.Same) {
 		if rec.Index, err = lastChange(d.view, r.prefix(site)); err != nil {
 			return nil, err
@@ -94,7 +116,7 @@ func (d *round) give(r *record, site string) (*step, error) {
 	st.site, st.Settings.Changes[0].CAS = site, true // a repeat must not replace the previous version
 	if _, stored, err := d.view.Setting(settingsOfVersions + hash); err != nil {
 		return nil, err
-	} else if stored == 0 {
+	} else if stored == 0 && rec.PreviousIn == "" {
 		st.Settings.Changes = append(st.Settings.Changes, command.SettingChange{Name: settingsOfVersions + hash, Value: previous})
 	}
 	if st.Keys.Ops, err = d.replace(r.prefix(site), have, want); err != nil {
@@ -124,7 +146,7 @@ func (s *state) ownKeys(r *record, site string, have, want version) ([]string, e
 	own := slices.DeleteFunc(names(have), func(name string) bool { return keyplan.Same(have[name], want[name]) })
 	writers, err := s.writers(r, site, s.rollouts)
 	for _, o := range slices.Backward(writers) {
-		written, err := s.version(o.Version)
+		written, err := s.versionAt(o, site)
 		if err != nil {
 			return nil, err
 		}
@@ -165,7 +187,7 @@ func (s *state) withOwnKeys(r *record, site string, have, want version) (version
 // keys that others have changed since.
 func (s *state) restore(r *record, site string) (*step, error) {
 	prefix, rec := r.prefix(site), r.sites[site]
-	given, err := s.version(r.Version)
+	given, err := s.versionAt(r, site)
 	if err != nil {
 		return nil, err
 	}
@@ -206,7 +228,7 @@ func (s *state) restore(r *record, site string) (*step, error) {
 	rec.Restored, rec.Forced, rec.Remains, rec.Emptied = true, r.Overwrite, "", len(previous) == 0
 	if kept.count > 0 {
 		rec.Remains = "kept the keys that others have changed since: " + kept.String()
-	} else if rec.Previous == r.Version && len(have) > 0 {
+	} else if r.hadVersion(site) && len(have) > 0 {
 		rec.Remains = "it had this version before the rollout, and still has it"
 	}
 	st := s.newStep(r, r.putSite(site, rec))
@@ -217,7 +239,7 @@ func (s *state) restore(r *record, site string) (*step, error) {
 // previous returns the version to which a site goes back. A site that has joined after an earlier rollout was
 // superseded gets that rollout's version, so that it is never without keys.
 func (s *state) previous(r *record, site string) (version, error) {
-	previous, err := s.version(r.sites[site].Previous)
+	previous, err := s.versionBefore(site, r.sites[site])
 	if err != nil || len(previous) > 0 {
 		return previous, err
 	}
@@ -228,7 +250,7 @@ func (s *state) previous(r *record, site string) (version, error) {
 		if _, written, err := s.view.Setting(o.siteSetting(site)); err != nil || written != 0 {
 			return previous, err
 		}
-		return s.version(o.Version)
+		return s.versionAt(o, site)
 	}
 	return previous, nil
 }

@@ -44,8 +44,12 @@ func describeCounts(counts map[command.SiteState]int) string {
 }
 
 func describeVersion(r command.Rollout) string {
+	keys, sources := units.Plural(r.Keys, "key"), strings.Join(r.Sources(), " and ")
+	if strings.Contains(sources, command.SitePlaceholder) {
+		keys = "up to " + keys
+	}
 	return cliutil.Printable(fmt.Sprintf("%s from %s to %s at %s",
-		units.Plural(r.Keys, "key"), r.From, r.To, units.Plural(len(r.Targets)-r.Counts[command.SiteSkipped], "site")))
+		keys, sources, r.To, units.Plural(len(r.Targets)-r.Counts[command.SiteSkipped], "site")))
 }
 
 // describeState returns a text such as "paused (1 applied, 49 pending)", with the reason and the next step.

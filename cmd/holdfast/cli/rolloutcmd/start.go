@@ -22,6 +22,7 @@ func newStart() *cobra.Command {
 	var (
 		conn           cliutil.Conn
 		spec           command.RolloutSpec
+		sources        []string
 		dryRun, detach bool
 	)
 	cmd := &cobra.Command{
@@ -32,6 +33,9 @@ sites after another. Other keys under the site's prefix are deleted. A wave pass
 when enough of its sites have reported success for the bake time. If a site reports
 a failure, all sites get their previous version back. After the first wave,
 --max-failures lets the rollout continue despite a few failures.
+
+To give each site its own files, repeat --from, and put {site} into a prefix. A key
+under a later prefix replaces the key with the same name under an earlier one.
 
 Each item of --waves says which sites have the version after that wave: a number,
 a percentage, or a selector such as ring=canary. A last wave takes the remaining
@@ -44,12 +48,13 @@ The command exits with status 0 only if the rollout completes, unless you give
 --detach or --dry-run. The cluster runs the rollout, so Ctrl-C does not stop it.
 If the release changes no key, the command gives the approvals of --manual itself,
 unless you give --detach.`,
-		Example: `  holdfast rollout start --from release/app/ --to 'shops/{site}/app/' --sites 'shop-*' --waves 2,10%,100% --bake 10m --max-failures 5%`,
-		Args:    cliutil.Args(0, 0),
+		Example: `  holdfast rollout start --from release/app/ --to 'shops/{site}/app/' --sites 'shop-*' --waves 2,10%,100% --bake 10m --max-failures 5%
+  holdfast rollout start --from release/common/ --from 'release/sites/{site}/' --to 'shops/{site}/app/' --sites 'shop-*'`,
+		Args: cliutil.Args(0, 0),
 	}
 
 	fs := cmd.Flags()
-	fs.StringVar(&spec.From, "from", "", "`prefix` that has the new version")
+	fs.StringArrayVar(&sources, "from", nil, "`prefix` that has the new version; may be repeated, and may contain {site}")
 	fs.StringVar(&spec.To, "to", "", "`prefix` of each site, which must contain {site}")
 	fs.StringSliceVar(&spec.Sites, "sites", nil, "`selectors` of the sites, such as 'shop-*' or region=north")
 	fs.StringSliceVar(&spec.Exclude, "exclude", nil, "`selectors` of sites to skip")
@@ -69,7 +74,7 @@ unless you give --detach.`,
 	conn.AddReason(cmd)
 
 	cmd.RunE = func(*cobra.Command, []string) error {
-		if err := normalize(&spec); err != nil {
+		if err := normalize(&spec, sources); err != nil {
 			return err
 		}
 		c, err := conn.Open()
@@ -107,16 +112,18 @@ unless you give --detach.`,
 }
 
 // normalize checks the flags, and adds a slash to the prefixes so that "app" does not also match "apple/".
-func normalize(spec *command.RolloutSpec) error {
-	if spec.From == "" || spec.To == "" || len(spec.Sites) == 0 {
+func normalize(spec *command.RolloutSpec, sources []string) error {
+	if len(sources) == 0 || slices.Contains(sources, "") || spec.To == "" || len(spec.Sites) == 0 {
 		return problem.New("for example, use --from release/app/ --to 'shops/{site}/app/' --sites 'shop-*'", "--from, --to and --sites are required")
 	}
-	for _, prefix := range []*string{&spec.From, &spec.To} {
-		if strings.HasPrefix(*prefix, "/") || cliutil.HasEmptySegment(*prefix) {
-			return problem.New("check for an unset shell variable", "the prefix %q begins with a slash, or has two in a row", *prefix)
+	prefixes := append([]string{spec.To}, sources...)
+	for i, prefix := range prefixes {
+		if strings.HasPrefix(prefix, "/") || cliutil.HasEmptySegment(prefix) {
+			return problem.New("check for an unset shell variable", "the prefix %q begins with a slash, or has two in a row", prefix)
 		}
-		*prefix = strings.TrimSuffix(*prefix, "/") + "/"
+		prefixes[i] = strings.TrimSuffix(prefix, "/") + "/"
 	}
+	spec.To, spec.From, spec.Layers = prefixes[0], prefixes[1], prefixes[2:]
 	if spec.MinReports < 1 || spec.MinReports > 100 {
 		return problem.New("give a percentage from 1 to 100", "--min-reports is %d", spec.MinReports)
 	}
@@ -144,7 +151,7 @@ func start(ctx context.Context, cmd *cobra.Command, c *client.Client, spec comma
 	return submit(cmd, c, spec.ID,
 		func() (command.Rollout, error) { return c.StartRollout(ctx, spec) },
 		func(r command.Rollout) bool {
-			return r.From == spec.From && r.To == spec.To && slices.Equal(r.Sites, spec.Sites)
+			return slices.Equal(r.Sources(), spec.Sources()) && r.To == spec.To && slices.Equal(r.Sites, spec.Sites)
 		})
 }
 

@@ -29,8 +29,8 @@ as the token may read them. At an edge, PREFIX must be one that the edge holds.
 STATE says whether the program has applied the keys as of INDEX or has failed
 to. It is "silent" if the program or its node has stopped repeating the report.
 AGE is the time since the leader last knew the report to hold. REASON also shows
-an earlier failure. A new leader lists a site once it has heard from it, which
-takes a few seconds if the site is online.`,
+a failure that no success has followed. A new leader lists a site once it has
+heard from it, which takes a few seconds if the site is online.`,
 		Example: `  holdfast sites reports
   holdfast sites reports shops/ --site 'shop-1*'`,
 		Args: cliutil.Args(0, 1),
@@ -75,7 +75,7 @@ func reportRows(reports []command.SiteReport) [][]string {
 	rows := [][]string{{"SITE", "NODE", "PREFIX", "NAME", "STATE", "INDEX", "AGE", "REASON"}}
 	for _, r := range reports {
 		reason := r.Reason
-		if r.FailedIndex > 0 && r.State != command.SiteFailed && (r.State != command.SiteApplied || r.FailedIndex != r.Index) {
+		if r.FailedIndex > 0 && r.State != command.SiteFailed && (r.State != command.SiteApplied || r.FailedIndex > r.Index) {
 			reason = strings.TrimSuffix(fmt.Sprintf("index %d failed: %s", r.FailedIndex, r.Failure), ": ")
 		}
 		rows = append(rows, []string{
