@@ -1,7 +1,6 @@
 package keydir
 
 import (
-	"crypto/sha256"
 	"io"
 	"maps"
 	"os"
@@ -28,17 +27,18 @@ func batchSize() int {
 // pendingFile is a file that has been written under a temporary name.
 type pendingFile struct {
 	*atomicfile.Replacement
-	in    folder
-	name  string
-	sum   [sha256.Size]byte
+	in   folder
+	name string
+	wantedFile
 	isNew bool
 }
 
 // add writes a file, and adds it to the batch. A new file is private by default, because ACLs may protect its key.
-func (p *pass) add(f pendingFile, value []byte) (err error) {
-	options := atomicfile.Options{Privacy: atomicfile.Private, Mode: p.Mode, Former: p.Former[f.name], Warn: p.Warn, Confirm: p.Confirm}
+func (p *pass) add(f pendingFile) (err error) {
+	p.begin()
+	options := atomicfile.Options{Privacy: atomicfile.Private, Mode: p.Mode, Former: p.Manifest.Former.Entries[f.name], Warn: p.Warn, Confirm: p.Confirm}
 	f.Replacement, err = atomicfile.Prepare(f.in, path.Base(f.name), options, func(w io.Writer) error {
-		_, err := w.Write(value)
+		_, err := w.Write(f.value)
 		return err
 	})
 	if err == nil {
@@ -55,21 +55,32 @@ func (p *pass) commit() {
 	}
 	for i, err := range p.syncAll(files) {
 		f := p.pending[i]
-		if err == nil && f.isNew { // The file system may not distinguish its name from an earlier one in the batch.
-			_, err = p.find(f.in, f.name)
+		if err == nil && f.isNew {
+			err = p.checkStillFree(f)
 		}
 		if err := f.Finish(err); err != nil {
 			p.check(f.name, err)
 			continue
 		}
-		delete(p.Former, f.name)
-		delete(p.Cache, f.name)
+		p.Manifest.Former.Delete(f.name)
+		p.Manifest.Files.Set(f.name, Claim{Sum: f.sum})
+		delete(p.cache, f.name)
 		p.noteCreated(f.in, path.Base(f.name))
-		p.changed[f.in.path], p.Touched[f.name], p.known[f.name] = true, true, f.sum
+		p.changed[f.in.path], p.Touched = true, append(p.Touched, f.name)
 		p.count(f)
 	}
 	closeFolders(p.left)
 	p.pending, p.left = p.pending[:0], p.left[:0]
+}
+
+// checkStillFree fails if the name of a new file has been taken since the batch began. That may have been another
+// program, or an earlier file whose name the file system does not distinguish.
+func (p *pass) checkStillFree(f pendingFile) error {
+	info, err := p.find(f.in, f.name)
+	if err == nil && info != nil && p.isSpared(f.name) {
+		return errLocalFile
+	}
+	return err
 }
 
 // count adds a written file to the result.

@@ -3,21 +3,20 @@
 package keydir
 
 import (
-	"path"
 	"slices"
 	"strings"
 
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
+	"github.com/holdfast-db/holdfast/internal/util/pathmatch"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 // Filter selects the names that take part in a transfer. A name that it skips is neither written nor
 // deleted, in either direction.
 type Filter struct {
-	Hidden bool // include names that begin with a dot
-	// Exclude holds patterns for path.Match. A pattern with a slash is matched from the top of the
-	// directory, and any other against each segment of a name.
-	Exclude []string
+	Hidden  bool     // include names that begin with a dot
+	Exclude []string // see pathmatch.Patterns
 }
 
 // These names belong to editors and desktops, to the internals of Kubernetes volumes, and to this package's temporary files.
@@ -39,23 +38,27 @@ func neverTransferred(segment string) bool {
 
 // Skips reports whether the filter skips a slash-separated name or one of the directories above it.
 func (f Filter) Skips(name string) bool {
-	end := -1 // of the segment in name
-	for segment := range strings.SplitSeq(strings.TrimSuffix(name, "/"), "/") {
-		end += 1 + len(segment)
-		matches := func(pattern string) bool {
-			pattern, subject := strings.TrimSuffix(pattern, "/"), segment
-			if strings.Contains(pattern, "/") {
-				pattern, subject = strings.TrimPrefix(path.Clean(pattern), "/"), name[:end]
-			}
-			ok, _ := path.Match(pattern, subject) // the caller has validated the patterns
-			return ok
-		}
+	for segment := range strings.SplitSeq(name, "/") {
 		hidden := strings.HasPrefix(segment, ".") && (!f.Hidden || inRepository(segment))
-		if hidden || neverTransferred(segment) || slices.ContainsFunc(f.Exclude, matches) {
+		if hidden || neverTransferred(segment) {
 			return true
 		}
 	}
-	return false
+	return pathmatch.Patterns(f.Exclude).Matches(name)
+}
+
+// Patterns returns patterns for the excluded and the hidden names, as many as fit into a request.
+func (f Filter) Patterns() (patterns []string) {
+	if !f.Hidden {
+		patterns = []string{".*"}
+	}
+	for _, pattern := range f.Exclude {
+		fits := len(strings.Join(patterns, "\n"))+len(pattern) < command.MaxIgnoredPatterns
+		if fits && !strings.Contains(pattern, "\n") {
+			patterns = append(patterns, pattern)
+		}
+	}
+	return patterns
 }
 
 // inRepository reports whether name belongs to a version control system. Such files can hold
@@ -68,10 +71,8 @@ func inRepository(name string) bool {
 
 // Validate rejects invalid patterns.
 func (f Filter) Validate() error {
-	for _, pattern := range f.Exclude {
-		if _, err := path.Match(pattern, ""); err != nil || strings.Contains(pattern, "**") {
-			return problem.New("use *, ? and [a-z]; a pattern without a slash matches at any depth", "--exclude %q is not a valid pattern", pattern)
-		}
+	if pattern := pathmatch.Patterns(f.Exclude).FirstInvalid(); pattern != "" {
+		return problem.New("use *, ? and [a-z]; a pattern without a slash matches at any depth", "--exclude %q is not a valid pattern", pattern)
 	}
 	return nil
 }

@@ -5,7 +5,6 @@ import (
 	"io/fs"
 	"os"
 	"path"
-	"slices"
 	"strings"
 	"syscall"
 
@@ -29,6 +28,9 @@ func (f folder) contains(dir string) bool {
 
 // enter opens dir, and creates it and its parents if needed. In a dry run, it returns a zero folder instead of creating one.
 func (p *pass) enter(dir string) (folder, error) {
+	if p.root == nil {
+		return folder{}, nil
+	}
 	for !p.open[len(p.open)-1].contains(dir) {
 		p.left, p.open = append(p.left, p.open[len(p.open)-1]), p.open[:len(p.open)-1]
 	}
@@ -60,7 +62,7 @@ func (p *pass) openChild(parent folder, dir string) (child folder, err error) {
 	case err != nil:
 	case info != nil && !info.IsDir():
 		err = errors.New(dir + " is a file or a symbolic link, not a directory")
-	case info == nil && p.DryRun:
+	case info == nil && p.dryRun:
 		return folder{}, nil
 	case info == nil:
 		err = p.makeDir(parent, dir)
@@ -71,22 +73,41 @@ func (p *pass) openChild(parent folder, dir string) (child folder, err error) {
 	if child.Root, err = parent.OpenRoot(path.Base(dir)); err != nil {
 		return folder{}, err
 	}
-	child.path = dir
-	if p.listings[dir] == nil {
-		_ = p.list(child) // The lookup of an entry reports the error.
-	}
+	child.path, p.exact[dir] = dir, true
+	p.examineFolder(child)
 	return child, nil
+}
+
+// examineFolder adds the entries of f that have no key to Others, if the pass looks at all files.
+func (p *pass) examineFolder(f folder) {
+	if !p.Examined || p.listings[f.path] != nil {
+		return
+	}
+	_ = p.list(f) // The lookup of an entry reports the error.
+	abandoned := false
+	for base := range p.listings[f.path] {
+		if strings.HasPrefix(base, atomicfile.TemporaryPrefix) {
+			abandoned = true
+		} else if name := path.Join(f.path, base); !p.Wants(name) {
+			p.Others = append(p.Others, name)
+		}
+	}
+	if abandoned && !p.dryRun {
+		atomicfile.RemoveAbandoned(f, ".")
+	}
 }
 
 // makeDir creates dir in parent.
 func (p *pass) makeDir(parent folder, dir string) error {
 	base := path.Base(dir)
+	p.begin()
 	p.changed[parent.path] = true
 	if err := parent.Mkdir(base, dirMode(p.Mode)); err != nil {
 		return err
 	}
 	p.noteCreated(parent, base)
 	p.listings[dir] = map[string]bool{}
+	p.Manifest.Folders.Set(dir, folderID(p.path(dir)))
 	info, err := parent.Stat(".")
 	if err == nil {
 		err = parent.Chmod(base, dirMode(p.Mode)|info.Mode()&fs.ModeSetgid) // regardless of the umask, as for files
@@ -103,7 +124,7 @@ func (p *pass) noteCreated(f folder, base string) {
 	}
 }
 
-// list reads the names in f, and removes the temporary files that a killed run has left there.
+// list reads the names in f.
 func (p *pass) list(f folder) error {
 	dir, err := f.OpenFile(".", os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
@@ -117,15 +138,8 @@ func (p *pass) list(f folder) error {
 	listing := make(map[string]bool, len(names))
 	for _, base := range names {
 		listing[base] = true
-		if !p.HasOthers {
-			name := path.Join(f.path, base)
-			p.HasOthers = !p.wants(name) && !p.folders[name] && !p.Filter.Skips(name)
-		}
 	}
 	p.listings[f.path] = listing
-	if !p.DryRun && slices.ContainsFunc(names, func(base string) bool { return strings.HasPrefix(base, atomicfile.TemporaryPrefix) }) {
-		atomicfile.RemoveAbandoned(f, ".")
-	}
 	return nil
 }
 
@@ -136,6 +150,9 @@ func (p *pass) find(f folder, name string) (fs.FileInfo, error) {
 	info, err := p.lstat(f.Root, base)
 	if errors.Is(err, fs.ErrNotExist) || p.gone[name] {
 		return nil, nil
+	}
+	if _, claimed := p.Manifest.Files.Entries[name]; !p.Examined && (claimed || p.exact[name]) { // A large folder need not be listed.
+		return info, err
 	}
 	if err == nil && !p.listings[f.path][base] {
 		err = p.list(f)

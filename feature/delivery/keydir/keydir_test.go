@@ -60,15 +60,29 @@ func wantTree(t *testing.T, dir, want string) {
 	}
 }
 
-// write calls w.Write with keys of the form "key=value", and returns the names that failed.
-func write(t *testing.T, w *Writer, keys string) (failed string) {
-	t.Helper()
-	var records []command.Record
+// give gives w keys of the form "key=value", in place of those that it has.
+func give(w *Writer, keys string) {
+	next := map[string]*command.Record{}
+	for name := range w.files {
+		next[name] = nil
+	}
 	for e := range strings.FieldsSeq(keys) {
 		key, value, _ := strings.Cut(e, "=")
-		records = append(records, command.Record{Key: key, Value: []byte(value)})
+		next[key] = &command.Record{Value: []byte(value)}
+		if old, ok := w.files[key]; ok && string(old.value) == value {
+			delete(next, key)
+		}
 	}
-	r, err := w.Write(records)
+	for name, r := range next {
+		w.Want(name, r)
+	}
+}
+
+// write calls give and w.Write, and returns the names that failed.
+func write(t *testing.T, w *Writer, keys string) (failed string) {
+	t.Helper()
+	give(w, keys)
+	r, err := w.Write()
 	must(t, err)
 	var names []string
 	for _, f := range r.Failed {
@@ -137,22 +151,26 @@ func TestWriter_DeletesOnlyItsOwnFilesWithoutPrune(t *testing.T) {
 	w := &Writer{Dir: tree(t, "mine=1")}
 	write(t, w, "a=1 d/e/b=2 edited=3")
 	must(t, os.WriteFile(filepath.Join(w.Dir, "edited"), []byte("4"), 0o600))
-	if failed := write(t, w, "a/b=5"); failed != "edited" {
-		t.Errorf("failed: %q", failed)
+	var warning string
+	w.Warn = func(message string) { warning += message }
+	if failed := write(t, w, "a/b=5"); failed != "" || !strings.Contains(warning, "edited") {
+		t.Errorf("failed: %q, warning: %q", failed, warning)
 	}
 	wantTree(t, w.Dir, "a/b=5 edited=4 mine=1")
 }
 
 func TestWriter_PrunesAllButSkippedNames(t *testing.T) {
 	const before = ".git/config=1 a=2 d/e/b=3 keep.md=4 old/c=5"
-	w := &Writer{Dir: tree(t, before), Prune: true, DryRun: true, Filter: Filter{Exclude: []string{"*.md"}}}
-	for _, want := range []string{before, ".git/config=1 a/b=6 d=7 keep.md=4"} {
-		if failed := write(t, w, "a/b=6 d=7"); failed != "" {
-			t.Errorf("failed: %q", failed)
-		}
-		wantTree(t, w.Dir, want)
-		w.DryRun = false
+	w := &Writer{Dir: tree(t, before), Prune: true, Filter: Filter{Exclude: []string{"*.md"}}}
+	give(w, "a/b=6 d=7")
+	if r, err := w.Plan(); err != nil || len(r.Failed) > 0 {
+		t.Errorf("got %+v, %v", r, err)
 	}
+	wantTree(t, w.Dir, before)
+	if failed := write(t, w, "a/b=6 d=7"); failed != "" {
+		t.Errorf("failed: %q", failed)
+	}
+	wantTree(t, w.Dir, ".git/config=1 a/b=6 d=7 keep.md=4 old/")
 }
 
 // A run that is killed may have deleted the files of a directory, but not the directory.
@@ -186,7 +204,7 @@ func TestWriter_ReplacesFilesWithSafeModes(t *testing.T) {
 	}
 	stat("d", 0o700)
 	stat("d/new", 0o600)
-	w.Mode = 0o644
+	w.Mode, w.Examine = 0o644, true
 	write(t, w, "e/new=1 same=1")
 	stat("e", 0o755)
 	stat("same", 0o644)
@@ -232,8 +250,7 @@ func TestWriter_KeepsPermissionsWhenAKeyReturns(t *testing.T) {
 			must(t, os.Chmod(filepath.Join(w.Dir, name), mode))
 		}
 		for _, key := range []string{"d/a", "b", "d/a"} {
-			_, err := w.Write([]command.Record{{Key: key, Value: []byte("1")}})
-			must(t, err)
+			write(t, &w, key+"=1")
 		}
 		for name, mode := range modes {
 			info, err := os.Stat(filepath.Join(w.Dir, name))
@@ -284,17 +301,17 @@ func TestWriter_LooksUpEachNameOnce(t *testing.T) {
 		return root.Lstat(name)
 	}}
 	for _, perName := range []int{2, 1} { // A new name is looked up again before it is taken, or synced.
-		lookups = 0
+		lookups, w.Examine = 0, true
 		if failed := write(t, w, strings.Join(keys, " ")); failed != "" || lookups > perName*(depth+files+files/2) {
 			t.Errorf("%d lookups; failed: %q", lookups, failed)
 		}
 	}
 }
 
-func TestWriter_OnlyChangesLooksUpNoOtherFile(t *testing.T) {
+func TestWriter_LooksUpOnlyTheChangedKeys(t *testing.T) {
 	w := &Writer{Dir: t.TempDir()}
 	write(t, w, "changed=1 gone=1 sub/same=1")
-	w.OnlyChanges, w.lstat = true, func(root *os.Root, name string) (fs.FileInfo, error) {
+	w.lstat = func(root *os.Root, name string) (fs.FileInfo, error) {
 		if name == "sub" || name == "same" {
 			t.Errorf("%s was looked up", name)
 		}
@@ -309,7 +326,9 @@ func TestWriter_OnlyChangesLooksUpNoOtherFile(t *testing.T) {
 func TestWriter_RepairsAnEditThatKeepsSizeAndTime(t *testing.T) {
 	w := &Writer{Dir: tree(t, "a=1 b=1")}
 	touched := func() int {
-		r, err := w.Write([]command.Record{{Key: "a", Value: []byte("1")}, {Key: "b", Value: []byte("1")}})
+		give(w, "a=1 b=1")
+		w.Examine = true
+		r, err := w.Write()
 		must(t, err)
 		return len(r.Touched)
 	}

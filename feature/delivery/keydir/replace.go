@@ -12,16 +12,12 @@ import (
 // dirMode returns the mode of a directory that everyone can enter who may read files of the given mode.
 func dirMode(file fs.FileMode) fs.FileMode { return 0o700 | file&0o044 | file&0o044>>2 }
 
-// Former holds the permissions of removed files and, with a final slash, directories, because their keys may return.
-type Former map[string]*atomicfile.Permissions
-
-// maxFormer limits the size of Former if keys keep changing their names.
+// maxFormer limits the size of Manifest.Former if keys keep changing their names.
 const maxFormer = 10_000
 
 // Remember adds an entry that the caller is about to remove to Former.
 func (w *Writer) Remember(name string) {
 	if root, err := openRoot(w.Dir); err == nil {
-		w.init()
 		w.rememberPermissions(root, name)
 		_ = root.Close()
 	}
@@ -33,32 +29,31 @@ func (w *Writer) rememberPermissions(root *os.Root, name string) {
 	if err != nil {
 		return
 	}
-	entry := name
-	_, known := w.known[name]
+	entry, former := name, &w.Manifest.Former
 	if info.IsDir() {
 		entry += "/"
-	} else if !info.Mode().IsRegular() || (!known && (w.Pulled == nil || !w.Pulled(name))) {
+	} else if !info.Mode().IsRegular() || !w.Made(name) {
 		return
 	}
-	delete(w.Former, entry)
-	for other := range w.Former {
-		if len(w.Former) < maxFormer {
+	former.Delete(entry)
+	for other := range former.Entries {
+		if len(former.Entries) < maxFormer {
 			break
 		}
-		delete(w.Former, other)
+		former.Delete(other)
 	}
-	if former, err := atomicfile.ReadPermissions(root, name, info); err == nil { // Otherwise the file returns as a new one.
-		w.Former[entry] = former
+	if permissions, err := atomicfile.ReadPermissions(root, name, info); err == nil { // Otherwise the file returns as a new one.
+		former.Set(entry, permissions)
 	}
 }
 
 // restoreDir gives a new directory the permissions that it had before it was removed, if any.
 func (p *pass) restoreDir(parent folder, dir string) error {
-	former := p.Former[dir+"/"]
+	former := p.Manifest.Former.Entries[dir+"/"]
 	if former == nil {
 		return nil
 	}
-	delete(p.Former, dir+"/")
+	p.Manifest.Former.Delete(dir + "/")
 	f, err := parent.Open(path.Base(dir))
 	if err != nil {
 		return err

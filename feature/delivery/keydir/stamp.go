@@ -35,8 +35,8 @@ func StampOf(info fs.FileInfo) Stamp {
 // Matches reports whether both stamps are known to be of the same state.
 func (s Stamp) Matches(other Stamp) bool { return s == other && s != Stamp{} }
 
-// Cache remembers the files of one directory that Writers have read.
-type Cache map[string]cachedFile
+// cache remembers the files that a Writer has read.
+type cache map[string]cachedFile
 
 type cachedFile struct {
 	stamp Stamp
@@ -47,7 +47,7 @@ type cachedFile struct {
 
 // holds reports whether the named file, which info has just described, has contents with the given hash.
 // It calls open unless it knows the file.
-func (c Cache) holds(name string, info fs.FileInfo, sum [sha256.Size]byte, open func(flag int) (*os.File, error)) bool {
+func (c cache) holds(name string, info fs.FileInfo, sum [sha256.Size]byte, open func(flag int) (*os.File, error)) bool {
 	if stamp := StampOf(info); !stamp.Matches(c[name].stamp) {
 		delete(c, name)
 		f, err := open(os.O_RDONLY | syscall.O_NONBLOCK)

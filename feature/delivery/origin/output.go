@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// keyAttribute holds the KeyNote of a file in a pulled directory, as JSON.
-const keyAttribute = "user.holdfast.key"
+// KeyAttribute holds the KeyNote of a file in a pulled directory, as JSON.
+const KeyAttribute = "user.holdfast.key"
 
 // KeyNote names the key that a file was last known to equal. The origin of its directory describes only the latest pull.
 type KeyNote struct {
@@ -22,7 +22,7 @@ type KeyNote struct {
 
 // KeyNoteAt returns the note that Record.NoteKey has left on a file, if any.
 func KeyNoteAt(path string) (n KeyNote) {
-	_ = json.Unmarshal([]byte(FileNote(path, keyAttribute)), &n)
+	_ = json.Unmarshal([]byte(FileNote(path, KeyAttribute)), &n)
 	return n
 }
 
@@ -31,7 +31,7 @@ func (o Record) NoteKey(dir string, r command.Record) {
 	if name, ok := strings.CutPrefix(r.Key, o.Prefix); ok {
 		text, _ := json.Marshal(KeyNote{o.Cluster, o.Prefix, name, ContentDigest(r.Value), o.Mode})
 		if info, err := os.Lstat(filepath.Join(dir, name)); err == nil && info.Mode().IsRegular() {
-			SetFileNote(filepath.Join(dir, name), keyAttribute, string(text))
+			SetFileNote(filepath.Join(dir, name), KeyAttribute, string(text))
 		}
 	}
 }

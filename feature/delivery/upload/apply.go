@@ -25,7 +25,8 @@ func (p *Plan) Apply(ctx context.Context, opts ...client.WriteOption) (meta clie
 	if len(p.Changes) > 0 || p.options.CAS != nil {
 		request := p.request()
 		request.Ignore = p.ignored()
-		meta, err = p.client.Deploy(ctx, p.source.Prefix, request, append(opts, client.CAS(*cmp.Or(p.options.CAS, &p.revision)))...)
+		opts = append(opts, client.CAS(*cmp.Or(p.options.CAS, &p.revision)), client.IgnoreChanges(p.source.Patterns()...))
+		meta, err = p.client.Deploy(ctx, p.source.Prefix, request, opts...)
 	} else if len(opts) > 0 {
 		meta, err = p.await(ctx, opts)
 	}
@@ -93,12 +94,6 @@ func (p *Plan) ignored() (names []string) {
 	add := func(name string) {
 		if !seen[name] && len(names) < command.MaxDeployIgnored {
 			names, seen[name] = append(names, name), true
-		}
-	}
-	for _, pattern := range p.source.Filter.Exclude { // A plain name also covers keys that the listing lacks.
-		if name := strings.Trim(pattern, "/"); p.source.excludes(name) {
-			add(name)
-			add(name + "/")
 		}
 	}
 	for _, r := range others {

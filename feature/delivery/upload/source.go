@@ -40,6 +40,14 @@ func (s *Source) ReadOrigin(file *os.File) { s.file, s.origin = file, origin.OfD
 // IsDocument reports whether the source is a document. Its values can delete the keys of old ones, as a shorter list does.
 func (s *Source) IsDocument() bool { return s.Format != "" }
 
+// Patterns returns patterns for the names that the source excludes.
+func (s *Source) Patterns() []string {
+	if s.IsDocument() {
+		return nil
+	}
+	return s.Filter.Patterns()
+}
+
 // ignores reports whether a stored key is outside the scope of the source.
 func (s *Source) ignores(r command.Record) bool {
 	return s.folders[r.Key] || s.excludes(strings.TrimPrefix(r.Key, s.Prefix))

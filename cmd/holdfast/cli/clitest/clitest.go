@@ -132,5 +132,12 @@ func Main(m interface{ Run() int }, program Program) {
 			_ = os.Unsetenv(name)
 		}
 	}
-	os.Exit(m.Run())
+	state, err := os.MkdirTemp("", "holdfast-state-") // or kv pull would write to the home directory
+	if err != nil {
+		panic(err)
+	}
+	_ = os.Setenv("STATE_DIRECTORY", state)
+	status := m.Run()
+	_ = os.RemoveAll(state)
+	os.Exit(status)
 }

@@ -119,12 +119,13 @@ func (f *WaitFlags) Check(a command.Awaited, index uint64) error {
 
 // AwaitRequired ends a command that skips the keys under prefix which already have the wanted contents.
 // An earlier run may have written them, and then failed because a required journal did not confirm that.
-func AwaitRequired(ctx context.Context, cmd *cobra.Command, c *client.Client, prefix string) error {
-	err := c.AwaitRequiredJournals(ctx, prefix)
+// written is the revision of the command's last write, or 0 if it has made none.
+func AwaitRequired(ctx context.Context, cmd *cobra.Command, c *client.Client, prefix string, written uint64) error {
+	err := c.AwaitRequiredJournalsAt(ctx, prefix, written)
 	switch {
 	case err == nil:
 		return nil
-	case cliutil.IsUnreadable(err):
+	case cliutil.IsUnreadable(err), written > 0 && !errors.Is(err, command.ErrNotJournaled):
 		cliutil.Warnf(cmd, "cannot check whether any required journals have the unchanged keys: %v", err)
 		return nil
 	}

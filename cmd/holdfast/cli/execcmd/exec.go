@@ -84,7 +84,7 @@ it is not found; 1 if the command line is invalid.`,
 	}
 	conn.Add(cmd)
 	flags.envFlags.add(cmd)
-	flags.hooks.AddHealthFlags(cmd, "$STATE_DIRECTORY, or holdfast in $XDG_STATE_HOME or ~/.local/state")
+	flags.hooks.AddHealthFlags(cmd)
 	set := cmd.Flags()
 	set.BoolVar(&flags.restart, "restart", false, "restart the command when its variables change")
 	set.StringVar(&flags.signal, "signal", "", "`name` of a signal, such as HUP, to send to the command when its variables change")
@@ -115,7 +115,7 @@ func (f *execFlags) validate(cmd *cobra.Command) (syscall.Signal, error) {
 	case given("max-stale") && f.maxStale <= 0:
 		return 0, problem.New("use a duration such as 5s", "--max-stale must be positive, not %v", f.maxStale)
 	}
-	return sig, cmp.Or(f.hooks.Validate(cmd), f.envFlags.validate())
+	return sig, cmp.Or(f.hooks.Validate(cmd, false), f.envFlags.validate())
 }
 
 func runExec(cmd *cobra.Command, conn *cliutil.Conn, flags *execFlags, line []string) error {

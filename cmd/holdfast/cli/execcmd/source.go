@@ -19,9 +19,8 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/hooks"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/delivery/loop"
+	"github.com/holdfast-db/holdfast/feature/delivery/source"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
-	"github.com/holdfast-db/holdfast/internal/util/retry"
-	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
 const (
@@ -44,17 +43,14 @@ type envSource struct {
 	warnings    follow.RetryWarner
 	needsLeader bool // the client gets its token from a login, and has no fallback
 
-	// caches and mirrors have an element for each prefix.
-	caches  []*client.Cache
-	mirrors []consistency.MirrorStatus
+	keys    *source.Source
+	mirrors []consistency.MirrorStatus // for each prefix
 	// counts has the number of each prefix's keys in the last environment, or 0 if it had none at the start.
 	counts    []int
 	countedAt uint64 // the revision of counts
-	started   bool   // the keys have been read once
 
 	confirmer hooks.Confirmer
-	// views, indexes and layers describe the last read. The views are nil if that read must be repeated.
-	views   []*client.CacheView
+	// indexes and layers describe the last read.
 	indexes loop.Indexes
 	layers  []string
 }
@@ -78,8 +74,7 @@ func (s *envSource) open(ctx context.Context) ([]string, error) {
 		ctx, cancel = context.WithTimeoutCause(ctx, timeout, late)
 		defer cancel()
 	}
-	s.caches, s.mirrors = make([]*client.Cache, len(s.flags.prefixes)), make([]consistency.MirrorStatus, len(s.flags.prefixes))
-	if err := s.eachPrefix(ctx, s.openPrefix); err != nil {
+	if err := s.load(ctx); err != nil {
 		if err == context.Cause(ctx) && !s.needsLeader { // No attempt has ended, so err names no cause.
 			if _, loginErr := s.c.Secret(ctx); loginErr != nil {
 				err = fmt.Errorf("%w: the login has not completed, and no node has accepted --fallback-token-file", err)
@@ -87,83 +82,53 @@ func (s *envSource) open(ctx context.Context) ([]string, error) {
 		}
 		return nil, err
 	}
-	if limit := s.flags.maxStale; limit > 0 {
-		if age, known := s.age(); age > limit {
+	keys, err := s.keys.Next(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", errKeysUnavailable, err)
+	}
+	for _, view := range keys {
+		if age, known := view.Age(); s.flags.maxStale > 0 && age > s.flags.maxStale {
 			return nil, problem.New("check the node with holdfast status",
-				"%w", command.ErrTooStale.With("%s, and --max-stale is %v", describeKeyAge(age, known), limit))
+				"%w", command.ErrTooStale.With("%s, and --max-stale is %v", describeKeyAge(age, known), s.flags.maxStale))
 		}
 	}
-	return s.read(ctx, 0)
+	return s.environment(ctx, keys)
 }
 
-// eachPrefix calls do with the position of each prefix, concurrently. It returns the error of the first prefix that has one.
-func (s *envSource) eachPrefix(ctx context.Context, do func(ctx context.Context, i int) error) error {
-	var calls sync.WaitGroup
-	defer calls.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	results := make([]chan error, len(s.flags.prefixes))
-	for i := range results {
-		results[i] = make(chan error, 1)
-		calls.Go(func() { results[i] <- do(ctx, i) })
-	}
-	for _, result := range results {
-		if err := <-result; err != nil {
+// load starts to follow the keys, and meanwhile asks for their mirrors.
+func (s *envSource) load(ctx context.Context) (err error) {
+	prefixes := s.flags.prefixes
+	for _, prefix := range prefixes {
+		if err := consistency.CatchUpUnderLock(ctx, s.c, prefix); err != nil {
 			return err
 		}
 	}
-	return nil
-}
-
-// openPrefix loads the keys of one prefix, and meanwhile asks for its mirrors.
-func (s *envSource) openPrefix(ctx context.Context, i int) (err error) {
-	prefix := s.flags.prefixes[i]
-	if err := consistency.CatchUpUnderLock(ctx, s.c, prefix); err != nil {
-		return err
-	}
 	var asking sync.WaitGroup
-	var unanswered error
-	asking.Go(func() { s.mirrors[i], unanswered = consistency.ReadMirrorStatus(ctx, s.c, prefix) })
-	s.caches[i], err = s.c.Cache(ctx, prefix, client.CacheOptions{})
+	s.mirrors = make([]consistency.MirrorStatus, len(prefixes))
+	unanswered := make([]error, len(prefixes))
+	for i, prefix := range prefixes {
+		asking.Go(func() { s.mirrors[i], unanswered[i] = consistency.ReadMirrorStatus(ctx, s.c, prefix) })
+	}
+	s.keys, err = source.Follow(ctx, s.c, prefixes, client.CacheOptions{})
 	asking.Wait()
-	if err != nil {
-		return err
-	}
-	if unanswered != nil { // The cache may have waited for the node to start.
-		s.mirrors[i], _ = consistency.ReadMirrorStatus(ctx, s.c, prefix)
-	}
-	return s.mirrors[i].CheckFinished()
-}
-
-func (s *envSource) close() {
-	for _, cache := range s.caches {
-		if cache != nil {
-			cache.Close()
+	for i, prefix := range prefixes {
+		if err == nil && unanswered[i] != nil { // The source may have waited for the node to start.
+			s.mirrors[i], _ = consistency.ReadMirrorStatus(ctx, s.c, prefix)
 		}
+		err = cmp.Or(err, s.mirrors[i].CheckFinished())
 	}
+	return err
 }
 
-// read returns the environment for the current keys. All prefixes are read at the same revision, so
-// the command never gets half of a transaction. That revision is not below atLeast.
-func (s *envSource) read(ctx context.Context, atLeast uint64) ([]string, error) {
-	views, revisions := make([]*client.CacheView, len(s.caches)), make([]uint64, len(s.caches))
-	for i, cache := range s.caches {
-		views[i] = cache.View()
-		revisions[i] = views[i].Revision()
-	}
-	revision := max(slices.Max(revisions), atLeast)
-	records, err := s.recordsAt(ctx, views, revision)
-	if err != nil && !s.started { // A node that is cut off may be the only one that serves a prefix.
-		revision = slices.Min(revisions)
-		records, err = s.recordsAt(ctx, views, revision)
-	}
-	if err != nil {
-		return nil, err
-	}
-	s.started, s.views, s.indexes = true, views, loop.Indexes{}
-	s.layers = make([]string, len(records))
+func (s *envSource) close() { s.keys.Close() }
+
+// environment returns the environment for the keys.
+func (s *envSource) environment(ctx context.Context, keys source.Snapshot) ([]string, error) {
+	records := make([]iter.Seq[command.Record], len(keys))
+	s.indexes, s.layers = loop.Indexes{}, make([]string, len(keys))
 	for i, prefix := range s.flags.prefixes {
-		s.indexes[prefix], s.layers[i] = revision, hooks.LayerDigest(records[i])
+		records[i] = keys[i].List("")
+		s.indexes[prefix], s.layers[i] = keys[i].Meta().Index, hooks.LayerDigest(records[i])
 	}
 	// A command that uses Holdfast itself must get the keys of the same site.
 	if site := s.c.RootSite(); site != "" && (s.flags.passToken || !s.flags.clean) {
@@ -173,56 +138,24 @@ func (s *envSource) read(ctx context.Context, atLeast uint64) ([]string, error) 
 	if err != nil || s.flags.allowEmpty {
 		return env, err
 	}
-	return env, s.checkEmpty(ctx, records, revision)
+	return env, s.checkEmpty(ctx, records, keys.Index())
 }
 
-// readConfirmed is like read, but skips the versions that the node may still be replaying.
+// readConfirmed returns the newest version, and skips those that the node may still be replaying.
 func (s *envSource) readConfirmed(ctx context.Context) change {
-	s.views = nil
-	var current uint64
-	if err := s.confirmer.Confirm(ctx, func(ctx context.Context) error {
-		_, meta, err := s.c.Keys(ctx, s.flags.prefixes[0], "", client.Consistent(), client.Limit(1))
-		if err == nil {
-			current = meta.Applied
-		}
+	var keys source.Snapshot
+	err := s.confirmer.Confirm(ctx, func(ctx context.Context) (err error) {
+		keys, err = s.keys.Confirm(ctx)
 		return err
-	}); err != nil {
+	})
+	if err == nil && keys == nil {
+		keys, err = s.keys.Next(ctx)
+	}
+	if err != nil {
 		return change{err: fmt.Errorf("%w: %w", errKeysUnavailable, err)}
 	}
-	env, err := s.read(ctx, current)
+	env, err := s.environment(ctx, keys)
 	return change{env, s.indexes, s.layers, err}
-}
-
-// isOutdated reports whether the keys must be read again.
-func (s *envSource) isOutdated() bool {
-	for _, view := range s.views {
-		select {
-		case <-view.Changed():
-			return true
-		default:
-		}
-	}
-	return s.views == nil
-}
-
-// recordsAt returns the records of each prefix at a revision. It uses the views that have that revision.
-func (s *envSource) recordsAt(ctx context.Context, views []*client.CacheView, revision uint64) ([]iter.Seq[command.Record], error) {
-	records := make([]iter.Seq[command.Record], len(views))
-	return records, s.eachPrefix(ctx, func(ctx context.Context, i int) error {
-		records[i] = views[i].List("")
-		if views[i].Revision() == revision {
-			return nil
-		}
-		listed, meta, err := s.c.List(ctx, s.flags.prefixes[i], client.AtRevision(revision, 0))
-		if err == nil && meta.Filtered {
-			err = command.ErrForbidden
-		}
-		if err != nil {
-			return fmt.Errorf("%w: %w", errKeysUnavailable, err)
-		}
-		records[i] = slices.Values(listed)
-		return nil
-	})
 }
 
 // checkEmpty guards against running the command without its keys. At the start, at least one prefix must have keys.
@@ -255,28 +188,15 @@ func (s *envSource) checkEmpty(ctx context.Context, records []iter.Seq[command.R
 // follow sends each new version of the keys to updates, until ctx is done. A signal on again makes it confirm and
 // send the newest version once more.
 func (s *envSource) follow(ctx context.Context, updates chan<- change, again <-chan struct{}) {
-	changed := make(chan struct{}, 1)
-	for _, cache := range s.caches {
-		go func() {
-			// The first report covers the changes since the last read.
-			for view, err := cache.View(), error(nil); err == nil; view, err = cache.Wait(ctx, view) {
-				wake.TrySend(changed, struct{}{})
-			}
-		}()
-	}
-
-	for {
+	for retry := (<-chan time.Time)(nil); ; {
 		select {
 		case <-ctx.Done():
 			return
-		case <-changed:
+		case <-s.keys.Changed():
 		case <-again:
-			s.views = nil
+		case <-retry:
 		}
-		debounce(ctx, changed, s.flags.debounce)
-		if !s.isOutdated() {
-			continue
-		}
+		debounce(ctx, s.keys.Changed(), s.flags.debounce)
 
 		next := s.readConfirmed(ctx)
 		if next.err == nil {
@@ -300,10 +220,9 @@ func (s *envSource) follow(ctx context.Context, updates chan<- change, again <-c
 		}
 
 		// Nothing else announces that the cluster or the program is back.
+		retry = nil
 		if unavailable || (next.err != nil && cliutil.ExitStatus(next.err) > execFailed) {
-			s.views = nil
-			retry.Sleep(ctx, execRetryDelay)
-			wake.TrySend(changed, struct{}{})
+			retry = time.After(execRetryDelay)
 		}
 	}
 }
@@ -321,16 +240,6 @@ func debounce(ctx context.Context, changed <-chan struct{}, quiet time.Duration)
 		}
 		return
 	}
-}
-
-// age returns the age of the oldest cache.
-func (s *envSource) age() (oldest time.Duration, known bool) {
-	known = true
-	for _, cache := range s.caches {
-		age, ok := cache.Age()
-		oldest, known = max(oldest, age), known && ok
-	}
-	return oldest, known
 }
 
 func describeKeyAge(age time.Duration, known bool) string {

@@ -5,14 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
-	"strings"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/hooks"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/feature/delivery/localstate"
 	"github.com/holdfast-db/holdfast/feature/delivery/loop"
 	"github.com/holdfast-db/holdfast/feature/delivery/origin"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -26,19 +24,8 @@ type savedState struct {
 	History loop.State[[]string]
 }
 
-// stateDirs returns the directories in which the state may be kept, best first.
-func stateDirs(flag string) (dirs []string) {
-	if flag != "" {
-		return []string{flag}
-	}
-	service, _, _ := strings.Cut(os.Getenv("STATE_DIRECTORY"), ":")
-	for _, dir := range []string{service, filepath.Join(os.Getenv("XDG_STATE_HOME"), "holdfast"), filepath.Join(os.Getenv("HOME"), ".local/state/holdfast")} {
-		if filepath.IsAbs(dir) {
-			dirs = append(dirs, dir)
-		}
-	}
-	return dirs
-}
+// statePath returns the file of the named state under dir.
+func statePath(dir, name string) string { return filepath.Join(localstate.Dir(dir, name), "state") }
 
 // identity returns a text that commands share only if they give the same keys to the same program under the same names.
 func (s *envSource) identity(ctx context.Context) (string, error) {
@@ -65,7 +52,7 @@ func (v *versions) load(ctx context.Context, source *envSource) error {
 	if err != nil {
 		err = fmt.Errorf("cannot tell which saved variables belong to these keys: %w", err)
 	} else {
-		for _, dir := range stateDirs(v.hooks.StateDir) {
+		for _, dir := range localstate.Parents(v.hooks.StateDir) {
 			failure := v.open(dir, identity)
 			if failure == nil {
 				return nil
@@ -83,7 +70,7 @@ func (v *versions) open(dir, identity string) error {
 	name := func(n int) string { return fmt.Sprint(identity, " ", n) }
 	for n := 0; ; n++ {
 		var found savedState
-		if hooks.ReadState(dir, name(n), &found) != nil || found.Owner == "" { // An error recurs below if it matters.
+		if localstate.Read(statePath(dir, name(n)), &found) != nil || found.Owner == "" { // An error recurs below if it matters.
 			break
 		}
 		v.State = found.History
@@ -92,7 +79,7 @@ func (v *versions) open(dir, identity string) error {
 		}
 	}
 	for n := 0; ; n++ {
-		if err := v.take(dir, name(n)); !errors.Is(err, hooks.ErrInUse) {
+		if err := v.take(dir, name(n)); !errors.Is(err, localstate.ErrInUse) {
 			return err
 		}
 	}
@@ -101,7 +88,7 @@ func (v *versions) open(dir, identity string) error {
 // take locks the named state, adopts its history if it has one, and makes sure that it can be written.
 func (v *versions) take(dir, name string) error {
 	var found savedState
-	store, err := hooks.OpenState(dir, name, &found)
+	store, err := localstate.Open(statePath(dir, name), &found)
 	if err != nil {
 		return err
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/hooks"
+	"github.com/holdfast-db/holdfast/feature/delivery/localstate"
 	"github.com/holdfast-db/holdfast/feature/delivery/loop"
 )
 
@@ -18,11 +18,11 @@ func TestSavedState_ReadsTheStoredSample(t *testing.T) {
 	want.History.Earlier = []loop.Version[[]string]{{Digest: "1", Saved: []string{"V=1"}, WasHealthy: true}}
 	var got savedState
 	parent := t.TempDir()
-	dir := hooks.StateDir(parent, "")
+	dir := localstate.Dir(parent, "")
 	if err := errors.Join(os.Mkdir(dir, 0o700), os.WriteFile(dir+"/state", clitest.ContentsOf("testdata/state.gob"), 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	if err := hooks.ReadState(parent, "", &got); err != nil || !reflect.DeepEqual(got, want) {
+	if err := localstate.Read(statePath(parent, ""), &got); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, %v; want %+v", got, err, want)
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/hooks"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/proctree"
+	"github.com/holdfast-db/holdfast/feature/delivery/localstate"
 	"github.com/holdfast-db/holdfast/feature/delivery/loop"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
@@ -30,7 +31,8 @@ type versions struct {
 	client    *client.Client
 	hooks     *hooks.Hooks
 	log       io.Writer
-	store     *hooks.State // nil if the state is kept only in memory
+	store     *localstate.Store // nil if the state is kept only in memory
+	rollbacks hooks.RollbackSearch
 	inherited map[string]string
 	offered   event
 	reload    chan struct{} // asks the supervisor to give the command the current version
@@ -105,9 +107,7 @@ func (v *versions) env() []string {
 
 func (v *versions) close() {
 	v.Close()
-	if v.store != nil {
-		v.store.Close()
-	}
+	v.store.Close()
 }
 
 // handle passes an event to the loop. A signal such as SIGHUP cancels ctx, but the command may well survive it.
@@ -123,7 +123,7 @@ func (v *versions) offer(ctx context.Context, c change) error {
 	defer v.Unlock()
 	ctx = context.WithoutCancel(ctx)
 	if v.Policy.Monitors {
-		changed, err := hooks.DropRolledBack(ctx, v.client, &v.State, c.indexes)
+		changed, err := v.rollbacks.Drop(ctx, v.client, &v.State, c.indexes)
 		if changed {
 			err = cmp.Or(err, v.Save())
 		}

@@ -9,9 +9,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/hooks"
+	"github.com/holdfast-db/holdfast/feature/delivery/localstate"
 	"github.com/holdfast-db/holdfast/feature/delivery/loop"
 	"github.com/holdfast-db/holdfast/feature/delivery/origin"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -20,34 +22,54 @@ import (
 // An operator may update a target by hand, without the hooks that its service uses. This file objects to that, and
 // lets the next command with hooks catch up.
 
-// stateLocator finds the state of a target, even if --state-dir has put it elsewhere.
+// lastResort is the parent of the state for a user who has no other. Its contents outlast a reboot.
+const lastResort = "/var/tmp"
+
+// stateLocator finds the state of a target, even if another user or --state-dir has put it elsewhere.
 type stateLocator struct {
 	identity string
-	// beside is the default of --state-dir. Any other value is noted in an attribute of the directory root.
+	flag     string   // the value of --state-dir
+	usual    []string // the parents that this command would choose for a new state
+	// beside is the parent of the target. The parent of the state is noted in an attribute of the directory root.
 	beside, root, attribute string
 }
 
 func (f *fileSync) locator() stateLocator {
 	path := realPath(f.target.path)
-	identity := path + "\x00" + f.prefix
-	return stateLocator{identity, filepath.Dir(path), f.target.root(), fmt.Sprintf("user.holdfast.state.%08x", crc32.ChecksumIEEE([]byte(identity)))}
-}
-
-// parent returns the --state-dir of the last command with hooks.
-func (l stateLocator) parent() string { return cmp.Or(origin.FileNote(l.root, l.attribute), l.beside) }
-
-// setParent sets the result of parent, if the file system allows that.
-func (l stateLocator) setParent(dir string) {
-	if dir != l.parent() {
-		origin.SetFileNote(l.root, l.attribute, dir)
+	l := stateLocator{identity: path + "\x00" + f.prefix, flag: f.hooks.StateDir, beside: filepath.Dir(path), root: f.target.root()}
+	l.usual, l.attribute = localstate.Parents(l.flag), fmt.Sprintf("user.holdfast.state.%08x", crc32.ChecksumIEEE([]byte(l.identity)))
+	if l.flag == "" {
+		l.usual = slices.DeleteFunc(append(l.usual, lastResort), func(parent string) bool { return strings.HasPrefix(realPath(parent)+"/", path+"/") })
 	}
+	return l
 }
 
-// find returns the directory of the state, and whether it exists or is hidden from this user.
+// setParent notes the parent of the state, if the file system allows that.
+func (l stateLocator) setParent(dir string) { origin.SetFileNote(l.root, l.attribute, dir) }
+
+// find returns the directory of the state, if that exists or is hidden from this user.
 func (l stateLocator) find() (dir string, found bool) {
-	dir = hooks.StateDir(l.parent(), l.identity)
-	_, err := os.Stat(dir)
-	return dir, err == nil || (errors.Is(err, fs.ErrPermission) && l.parent() != l.beside)
+	noted := origin.FileNote(l.root, l.attribute)
+	for _, parent := range slices.Concat([]string{cmp.Or(noted, l.beside)}, l.usual) {
+		dir := localstate.Dir(parent, l.identity)
+		if _, err := os.Stat(dir); err == nil || (errors.Is(err, fs.ErrPermission) && parent == noted) {
+			return dir, true
+		}
+	}
+	return "", false
+}
+
+// isReleasedDefault reports whether a result of find is where 77dac9a3 kept the state by default.
+func (l stateLocator) isReleasedDefault(dir string) bool {
+	return filepath.Dir(dir) == l.beside && origin.FileNote(l.root, l.attribute) != l.beside
+}
+
+// parents returns the directories under which this command may keep its state, best first.
+func (l stateLocator) parents() []string {
+	if dir, found := l.find(); found && l.flag == "" && !l.isReleasedDefault(dir) {
+		return []string{filepath.Dir(dir)}
+	}
+	return l.usual
 }
 
 // checkUnhooked objects if a command without hooks replaces files whose last good version it would not save.
@@ -73,8 +95,12 @@ func (f *fileSync) refuse(reason error) error {
 	if reason != nil && f.reads.Rev == 0 {
 		ctx, cancel := context.WithTimeout(f.cmd.Context(), cliutil.LookupTimeout)
 		defer cancel()
-		if v, err := f.list(ctx); err == nil {
-			f.reportUntested(v, reason)
+		s, err := f.readOnce(ctx)
+		if err != nil {
+			return reason
+		}
+		if keys, err := s.Next(ctx); err == nil {
+			f.reportUntested(f.take(keys), reason)
 		}
 	}
 	return reason
@@ -84,8 +110,8 @@ func (f *fileSync) refuse(reason error) error {
 // does not halt a rollout that has succeeded here.
 func (f *fileSync) reportUntested(v version, reason error) {
 	var s installState
-	l := f.locator()
-	err := hooks.ReadState(l.parent(), l.identity, &s)
+	dir, _ := f.locator().find()
+	err := localstate.Read(filepath.Join(dir, versionsFile), &s)
 	needsReport := s.Reports && s.History.Current.Digest != v.digest
 	if (err != nil && !f.written) || (err == nil && !needsReport) {
 		return

@@ -3,6 +3,7 @@ package filescmd
 import (
 	"fmt"
 	"io/fs"
+	"iter"
 	"os"
 	"path"
 	"path/filepath"
@@ -21,7 +22,7 @@ var quotedInPattern = regexp.MustCompile(`\\.|\[[^]]*]`)
 
 // checkExcludes rejects an --exclude pattern that matches nothing because it is a list, or has the wrong root.
 // Any other pattern that matches nothing is a precaution.
-func checkExcludes(cmd *cobra.Command, patterns []string, dir, prefix string, records []command.Record) error {
+func checkExcludes(cmd *cobra.Command, patterns []string, dir, prefix string, records iter.Seq[command.Record]) error {
 	for _, pattern := range patterns {
 		isList, isPath := strings.Contains(quotedInPattern.ReplaceAllString(pattern, ""), ","), strings.Contains(strings.TrimSuffix(pattern, "/"), "/")
 		if !isList && !isPath {
@@ -75,8 +76,8 @@ func findPatternRoot(filter keydir.Filter, dir, prefix string, names []string) (
 }
 
 // transferableNames returns the names of the records and of the entries under dir, except those that are always skipped.
-func transferableNames(dir, prefix string, records []command.Record) (names []string) {
-	for _, r := range records {
+func transferableNames(dir, prefix string, records iter.Seq[command.Record]) (names []string) {
+	for r := range records {
 		names = append(names, strings.TrimPrefix(r.Key, prefix))
 	}
 	// The command itself reports a directory that it cannot read.

@@ -2,13 +2,10 @@ package filescmd
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"os"
 	"path/filepath"
 	"slices"
-	"sync"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -16,14 +13,15 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/consistency"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/follow"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/footprint"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/hooks"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/proctree"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/review"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/delivery/keydir"
 	"github.com/holdfast-db/holdfast/feature/delivery/origin"
+	"github.com/holdfast-db/holdfast/feature/delivery/source"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
-	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // followFlags are the flags of the commands that write a prefix to local files, once or continually.
@@ -33,9 +31,11 @@ type followFlags struct {
 	hooks                  hooks.Hooks
 	watch, allowEmpty, all bool
 
-	client    *client.Client // set by run
-	installer *installer     // set by run if there are hooks
-	writtenAt uint64         // the index of the last version that was stored
+	client    *client.Client // set by run, like the next two
+	prefix    string         // see mergedPrefix
+	layers    []*layer
+	installer *installer // set by run if there are hooks
+	writtenAt uint64     // the index of the last version that was stored
 	// source returns the origin of the listing that is being written, with the parts that only the target knows from o.
 	source func(o origin.Record) origin.Record
 }
@@ -64,22 +64,28 @@ type followTarget struct {
 	directory bool
 	// writer writes that directory, and is nil for a file.
 	writer *keydir.Writer
+	// open, unless nil, reads what the target keeps under one of the parents. The caller must call the result at the end.
+	open func(parents []string, identity string) (closeState func())
 	// populated reports whether the target holds any version.
 	populated func() bool
+	// offer gives the target the keys to which the following functions refer, and returns its part of their version.
+	offer func(source.Snapshot) version
+	// start, unless nil, is called once the first version has passed the checks of access.
+	start func()
 	// prepare, unless nil, makes the target's own checks before plan and write.
-	prepare func([]command.Record) error
+	prepare func() error
 	// plan returns the effect of write without changing the target. It fails if the write would be incomplete.
-	plan func([]command.Record, client.Meta) (filePlan, error)
+	plan func() (filePlan, error)
 	// restored is called after the writes to the given files have been undone.
 	restored func(savedFiles)
 	// write calls wrote once it has stored keys, even if it then fails, with the parts of the origin that only it knows.
-	write func(records []command.Record, meta client.Meta, wrote func(origin.Record)) error
+	write func(meta client.Meta, wrote func(origin.Record)) error
 	// changes returns the changes by which write could undo the write of a later revision.
-	changes func([]command.Record) []fileChange
+	changes func() []fileChange
 	// replaced returns the files that write would replace or delete.
-	replaced func([]command.Record) []replacedFile
+	replaced func() []replacedFile
 	// pruning, unless nil, adds the effect of the first write's deletions to a plan. It returns the action to confirm, or "".
-	pruning func([]command.Record, *command.Plan) string
+	pruning func(*command.Plan) string
 	// stopPruning makes write keep the files that have no key. It is nil if the target deletes none.
 	stopPruning func()
 }
@@ -96,9 +102,6 @@ func isEmptyFile(path string) bool {
 	return err == nil && info.Mode().IsRegular() && info.Size() == 0
 }
 
-// errWritten ends a command without --watch after its only update.
-var errWritten = errors.New("the keys are written")
-
 // incompleteError means that some files could not be written. The target has already warned of each one.
 type incompleteError struct{ error }
 
@@ -111,13 +114,10 @@ type fileSync struct {
 	warnings   follow.RetryWarner
 	readOrigin func(origin.Record) origin.Record
 	reporter   *hooks.Reporter
-	prefix     string // see mergedPrefix
-	bypasses   bool   // is set if the target was installed with hooks, and this command has none
+	prefixes   []string
+	bypasses   bool // is set if the target was installed with hooks, and this command has none
 
-	mu        sync.Mutex // is held while a listing is handled, and guards the fields below
-	layers    []*layer
 	confirmer hooks.Confirmer
-	revision  uint64          // the revision at which the layers were read
 	confirmed string          // the digest of the last version that needs no further confirmation
 	noted     map[string]bool // see warnOfDroppedAttributes
 	// started is set once a version has passed the checks of access, and written once one has been stored.
@@ -134,7 +134,7 @@ func (f *followFlags) validate(cmd *cobra.Command, prefixes []string) error {
 			return err
 		}
 	}
-	return f.hooks.Validate(cmd)
+	return f.hooks.Validate(cmd, cmd.Name() == "pull")
 }
 
 // run writes the keys under the prefixes to the target, and with --watch does so again after each change.
@@ -143,16 +143,21 @@ func (f *followFlags) run(cmd *cobra.Command, prefixes []string, target followTa
 		return err
 	}
 	defer proctree.ReapOrphans()()
+	if f.watch || f.hooks.Any() {
+		footprint.ReleaseStartupPages()
+		defer footprint.CollectEarly()()
+	}
 
 	r := &fileSync{
 		followFlags: f,
 		cmd:         cmd,
 		target:      target,
-		prefix:      mergedPrefix(prefixes),
+		prefixes:    prefixes,
 		noted:       map[string]bool{},
 	}
+	f.prefix = mergedPrefix(prefixes)
 	for _, prefix := range prefixes {
-		r.layers = append(r.layers, &layer{prefix: prefix})
+		r.layers = append(r.layers, &layer{prefix: prefix, special: map[string]bool{}})
 	}
 
 	r.warnings.Output = cmd.ErrOrStderr()
@@ -162,6 +167,9 @@ func (f *followFlags) run(cmd *cobra.Command, prefixes []string, target followTa
 	}
 
 	r.confirmer = hooks.Confirmer{Required: f.hooks.Any()}
+	if target.open != nil {
+		defer target.open(r.locator().parents(), r.locator().identity)()
+	}
 	if f.hooks.Any() {
 		err = r.openInstaller()
 	} else {
@@ -181,7 +189,7 @@ func (f *followFlags) run(cmd *cobra.Command, prefixes []string, target followTa
 	}
 
 	r.readOrigin = origin.Reader(cmd.Context(), f.client, f.conn.Authenticates(), target.path)
-	if err = r.read(cmd.Context()); err == errWritten || (f.watch && cmd.Context().Err() != nil) { // an interrupt is the normal way to stop
+	if err = r.read(cmd.Context()); err == nil || (f.watch && cmd.Context().Err() != nil) { // an interrupt is the normal way to stop
 		return nil
 	}
 	if r.installer != nil { // The installed version may be the reason why there is no node.
@@ -204,142 +212,6 @@ func (f *fileSync) newReporter(watching bool) *hooks.Reporter {
 	return hooks.NewReporter(f.cmd.Context(), f.client.Report, "kv "+f.cmd.Name()+" "+path, watching)
 }
 
-// list reads each layer once.
-func (f *fileSync) list(ctx context.Context) (_ version, err error) {
-	for _, l := range f.layers {
-		if l.records, l.meta, err = f.client.List(ctx, l.prefix, f.opts...); err != nil {
-			return version{}, err
-		}
-	}
-	return f.merge(), nil
-}
-
-// read passes one version to update, or with --watch all of them.
-func (f *fileSync) read(ctx context.Context) error {
-	if f.reads.Rev > 0 {
-		v, err := f.list(ctx)
-		if err != nil {
-			return err
-		}
-		f.installer.allowRetry(v)
-		err = f.update(v)
-		if f.written && f.bypasses {
-			f.reportUntested(v, errors.New("--rev has installed this version without the hooks"))
-		}
-		return err
-	}
-	if !f.watch {
-		return f.follow(ctx, f.layers[0])
-	}
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	var following sync.WaitGroup
-	for _, l := range f.layers {
-		following.Go(func() { cancel(f.follow(ctx, l)) })
-	}
-	following.Wait()
-	return context.Cause(ctx)
-}
-
-// follow handles the listings of one layer until an error ends the command.
-func (f *fileSync) follow(ctx context.Context, l *layer) error {
-	if f.watch && !f.reads.Stale {
-		if err := consistency.CatchUpUnderLock(ctx, f.client, l.prefix); err != nil {
-			return err
-		}
-	}
-	// After a power cut, this command may start before its node does.
-	waiting := follow.RetryWarner{Output: f.cmd.ErrOrStderr(), Prefix: "waiting for the cluster: "}
-	for deadline, listed := time.Now().Add(follow.StartTimeout), false; ; {
-		err := f.client.Follow(ctx, l.prefix, func(listing *client.Listing) error {
-			listed = true
-			return f.onListing(ctx, l, listing)
-		}, f.opts...)
-		awaitsNode := f.watch && !listed && cliutil.IsUnavailable(err)
-		if !awaitsNode || time.Now().After(deadline) || ctx.Err() != nil {
-			return err
-		}
-		waiting.Warn(err)
-		retry.Sleep(ctx, follow.RestartDelay)
-	}
-}
-
-// onListing makes sure that a new listing of l is current enough, and updates the target.
-func (f *fileSync) onListing(ctx context.Context, l *layer, listing *client.Listing) error {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if len(f.layers) > 1 && listing.Meta.Applied < f.revision {
-		// Another layer has overtaken this listing, unless the cluster itself was rolled back.
-		if overtaken := (hooks.Confirmer{Required: true}); overtaken.Confirm(ctx, listing.Confirm) != nil {
-			l.relisted = true
-			return client.ErrListAgain
-		}
-	}
-
-	v, err := f.readLayers(ctx, l, listing)
-	if err != nil {
-		return f.listAgain(err)
-	}
-	confirm := func(ctx context.Context) error {
-		if err := listing.Confirm(ctx); err != nil {
-			return err
-		}
-		if v, err = f.readLayers(ctx, l, listing); err == nil {
-			f.confirmed = v.digest
-		}
-		return err
-	}
-
-	if f.installer.allowRetry(v) {
-		f.confirmed = ""
-	}
-	// Later listings are never older than the one that was written.
-	if !f.written && !f.reads.Consistent && !f.installer.hasRejected(v) {
-		if err := f.protectNewerFiles(v, confirm); err != nil {
-			if !f.watch || ctx.Err() != nil {
-				return err
-			}
-			f.warnings.Warn(err)
-			return nil
-		}
-	}
-
-	if err == nil && f.needsConfirmation(v) {
-		if err := f.confirmer.Confirm(ctx, confirm); err != nil {
-			return f.listAgain(err)
-		}
-	}
-	if err != nil { // The listing was confirmed, but another layer could not be read.
-		return f.listAgain(err)
-	}
-
-	f.confirmed = v.digest
-	if err := f.update(v); err != nil || f.watch {
-		return err
-	}
-	return errWritten
-}
-
-// needsConfirmation reports whether v changes existing files, and may have been rolled back since it was written.
-func (f *fileSync) needsConfirmation(v version) bool {
-	acceptsStale := !f.watch && (f.installer == nil || f.reads.Stale)
-	if f.reads.Consistent || v.digest == f.confirmed || f.installer.hasRejected(v) || acceptsStale {
-		return false
-	}
-	return f.written || (f.target.populated() && len(f.target.changes(v.records)) > 0)
-}
-
-// listAgain handles a failure that may pass without a change of the keys.
-func (f *fileSync) listAgain(err error) error {
-	if !f.watch {
-		return err
-	}
-	if f.cmd.Context().Err() == nil {
-		f.warnings.Warn(err)
-	}
-	return client.ErrListAgain
-}
-
 // update writes v to the target if the guards allow it, and reports the result.
 //
 // Once a watch has begun, a failed write is only a warning, because the next change may correct it.
@@ -357,7 +229,7 @@ func (f *fileSync) update(v version) error {
 	}
 
 	first := !f.started
-	f.started, v.meta.Filtered = true, v.meta.Filtered || partial
+	f.started = true
 	f.source = func(o origin.Record) origin.Record {
 		o.Cluster, o.Prefix, o.Revision, o.Partial = v.meta.ClusterID(), f.prefix, v.meta.Index, o.Partial || partial
 		o.EmptyLayers = f.emptyLayers()
@@ -365,14 +237,14 @@ func (f *fileSync) update(v version) error {
 	}
 
 	f.installer.dropRolledBack(f.cmd.Context(), f.client, v)
-	if first && f.installer != nil && f.target.directory && !f.target.complete {
-		f.installer.inheritFiles(f.source(origin.Record{}))
+	if first && f.target.start != nil {
+		f.target.start()
 	}
 
 	err := cmp.Or(v.ambiguity, f.checkCounts(v))
 	if err == nil && !f.written {
-		if err = f.reviewFirstWrite(v); err != nil && slices.ContainsFunc(f.layers, (*layer).isCopying) {
-			return f.listAgain(f.hold(v, err)) // The end of the copy may change no key.
+		if err = f.reviewFirstWrite(); err != nil && slices.ContainsFunc(f.layers, (*layer).isCopying) {
+			return f.again(f.hold(v, err)) // The end of the copy may change no key.
 		}
 	}
 	outlasts := !errors.As(err, new(pruneError)) // A watch outlasts the error even at its start.
@@ -384,7 +256,7 @@ func (f *fileSync) update(v version) error {
 	case err == nil:
 		f.written, f.writtenAt = true, v.meta.Index
 		for _, l := range f.layers {
-			l.held = l.count()
+			l.hadKeys, l.special = l.hasKeys(), map[string]bool{}
 		}
 		f.warnings.Succeeded()
 	case !f.watch || (first && !outlasts) || f.cmd.Context().Err() != nil:
@@ -398,15 +270,15 @@ func (f *fileSync) update(v version) error {
 // write stores v, through the hooks if there are any. The result outlasts is set if an error must not end a watch.
 func (f *fileSync) write(v version) (outlasts bool, err error) {
 	if f.target.prepare != nil {
-		if err := f.target.prepare(v.records); err != nil {
+		if err := f.target.prepare(); err != nil {
 			return false, f.hold(v, err)
 		}
 	}
 	write := func() error {
-		return f.target.write(v.records, v.meta, func(o origin.Record) {
+		return f.target.write(v.meta, func(o origin.Record) {
 			o.Prefix = f.prefix
 			origin.Write(cliutil.DataOutput(f.cmd), cmp.Or(f.target.path, "-"), func() origin.Record { return f.source(o) })
-			warnOfDroppedAttributes(f.cmd, o, v.records, f.noted)
+			f.warnOfDroppedAttributes(o)
 		})
 	}
 	if f.installer != nil {

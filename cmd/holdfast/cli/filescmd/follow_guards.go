@@ -2,13 +2,10 @@ package filescmd
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
-
-	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
@@ -25,34 +22,30 @@ func (e lostAccessError) Unwrap() error { return e.error }
 
 // checkAccess finds out whether ACLs or a mirror hide keys of l, which is a layer of v, and objects if that matters.
 func (f *fileSync) checkAccess(l *layer, v version) error {
-	ctx, first := f.cmd.Context(), !l.checked
-	if first || f.target.complete || (l.meta.Filtered && !l.filtered) {
-		hidden, err := hidesKeys(f.cmd, f.conn, f.client, l.prefix, l.meta)
-		if err != nil {
-			return f.listAgain(err)
-		}
-		l.partial = hidden
-		if f.target.complete {
-			err = checkVisible(f.cmd, l.prefix, hidden, true)
-		} else if hidden && !f.written {
-			err = f.needPartial(l)
-		}
-		if err != nil {
-			return f.hold(v, err)
-		}
+	ctx, first := f.cmd.Context(), l.checked == nil
+	hidden, err := f.hidesKeys(l)
+	if err != nil {
+		return f.again(err)
 	}
-	l.checked, l.filtered = true, l.meta.Filtered
-	// A node does not tell a client without a token that it has filtered a response.
-	if l.relisted && (l.filtered || !f.conn.Authenticates()) {
-		if err := confirmDeleted(ctx, f.client, l.previous, l.records, f.opts); errors.As(err, new(lostAccessError)) {
-			return f.listAgain(f.hold(v, err))
+	if f.target.complete {
+		err = checkVisible(f.cmd, l.prefix, hidden, true)
+	} else if hidden && first {
+		err = f.needPartial(l)
+	}
+	if err != nil {
+		return f.hold(v, err)
+	}
+	l.partial = hidden
+	if !first && l.view.Meta().Restricted() && !l.view.SharesListing(l.checked) {
+		if err := f.confirmDeleted(l); errors.As(err, new(lostAccessError)) {
+			return f.again(f.hold(v, err))
 		} else if err != nil {
-			return f.listAgain(err)
+			return f.again(err)
 		}
 	}
-	if l.filtered && f.written {
+	if hidden && f.conn.Authenticates() {
 		if err := f.needPartial(l); err != nil {
-			return f.listAgain(f.hold(v, err))
+			return f.again(f.hold(v, err))
 		}
 	}
 	if copying := l.isCopying(); !l.partial && (!f.written || copying) {
@@ -60,12 +53,32 @@ func (f *fileSync) checkAccess(l *layer, v version) error {
 		if first {
 			consistency.WarnOfMirrorGaps(f.cmd, l.gaps, l.prefix)
 		} else if copying && !l.isCopying() {
-			return client.ErrListAgain // The listing may be older than the end of the copy.
+			return errAgain // The listing may be older than the end of the copy.
 		}
 	}
-	l.previous, l.relisted = l.records, false
+	l.checked = l.view
 	return nil
 }
+
+// hidesKeys reports whether ACLs may hide keys of l that the target does not exclude.
+func (f *fileSync) hidesKeys(l *layer) (_ bool, err error) {
+	meta := l.view.Meta()
+	if meta.Restricted() && f.conn.Authenticates() {
+		_, meta, err = f.client.Keys(f.cmd.Context(), l.prefix, "", client.AtRevision(l.view.Revision(), 0), client.Limit(1), client.IgnoreHidden(f.target.ignored()...))
+	}
+	return hidesKeys(f.conn, meta), err
+}
+
+// ignored returns patterns for the names of the keys that the target leaves out.
+func (t followTarget) ignored() []string {
+	if t.writer == nil {
+		return nil
+	}
+	return t.writer.Filter.Patterns()
+}
+
+// skips reports whether the target leaves out the key with the given name.
+func (t followTarget) skips(name string) bool { return t.writer != nil && t.writer.Filter.Skips(name) }
 
 // needPartial requires --partial for a layer of which ACLs hide keys.
 func (f *fileSync) needPartial(l *layer) error {
@@ -78,29 +91,33 @@ func (f *fileSync) checkCounts(v version) error {
 	if f.allowEmpty {
 		return nil
 	}
-	if !slices.ContainsFunc(f.layers, func(l *layer) bool { return l.count() > 0 }) {
+	if hasKeys := slices.ContainsFunc(f.layers, (*layer).hasKeys); !hasKeys || (v.empty && v.ambiguity == nil) {
 		return problem.New("check the prefix, or add --allow-empty", "nothing was written, because there are no keys under %q", cmp.Or(f.prefix, "/"))
 	}
 	for _, i := range f.emptyLayers() {
-		if err := f.checkEmptyLayer(i, v); err != nil {
+		if err := f.checkEmptyLayer(i); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// warnOfDroppedAttributes names the written keys that have more than a value. It prints each message once, and adds it to reported.
-func warnOfDroppedAttributes(cmd *cobra.Command, o origin.Record, records []command.Record, reported map[string]bool) {
+// warnOfDroppedAttributes names the newly written keys that have more than a value. It prints each message once.
+func (f *fileSync) warnOfDroppedAttributes(o origin.Record) {
 	report := func(message string, has func(command.Record) bool) {
 		var keys []string
-		for _, r := range records {
-			if !reported[message] && has(r) && (!o.Directory || !o.Omits(strings.TrimPrefix(r.Key, o.Prefix))) {
-				keys = append(keys, r.Key)
+		for _, l := range f.layers {
+			for key := range l.special {
+				r, _ := l.view.Get(key)
+				if has(r) && (!o.Directory || !o.Omits(strings.TrimPrefix(key, o.Prefix))) {
+					keys = append(keys, key)
+				}
 			}
 		}
-		if len(keys) > 0 {
-			reported[message] = true
-			fmt.Fprintf(cmd.ErrOrStderr(), message, cliutil.Printable(cliutil.Some(keys, cliutil.NamesShown)))
+		if len(keys) > 0 && !f.noted[message] {
+			f.noted[message] = true
+			slices.Sort(keys)
+			fmt.Fprintf(f.cmd.ErrOrStderr(), message, cliutil.Printable(cliutil.Some(keys, cliutil.NamesShown)))
 		}
 	}
 	report("warning: the output lacks the TTLs or flags of %s; holdfast kv export keeps them\n",
@@ -109,26 +126,22 @@ func warnOfDroppedAttributes(cmd *cobra.Command, o origin.Record, records []comm
 		func(r command.Record) bool { return r.Session != "" })
 }
 
-// confirmDeleted returns an error unless the keys that are in before but not in now have been deleted.
+// confirmDeleted returns an error unless the keys that l has lost since its last check have been deleted.
 // A listing also omits the keys that the token has lost the right to read.
-func confirmDeleted(ctx context.Context, c *client.Client, before, now []command.Record, opts []client.ReadOption) error {
-	listed := make(map[string]bool, len(now))
-	for _, r := range now {
-		listed[r.Key] = true
-	}
-	for _, r := range before {
-		if listed[r.Key] {
+func (f *fileSync) confirmDeleted(l *layer) error {
+	for key, r := range l.view.Since(l.checked) {
+		if r != nil || f.target.skips(strings.TrimPrefix(key, l.prefix)) {
 			continue
 		}
-		switch _, _, err := c.Get(ctx, r.Key, opts...); {
+		switch _, _, err := f.client.Get(f.cmd.Context(), key, client.AtRevision(l.view.Revision(), 0)); {
 		case errors.Is(err, command.ErrKeyNotFound):
 		case errors.Is(err, command.ErrForbidden):
 			return lostAccessError{problem.New("restore that right, or restart the command with --partial to continue without the key",
-				"the files are not updated, because the token can no longer read %q", r.Key)}
+				"the files are not updated, because the token can no longer read %q", key)}
 		case err != nil:
-			return fmt.Errorf("the files are not updated until the deletion of %q is confirmed: %w", r.Key, err)
+			return fmt.Errorf("the files are not updated until the deletion of %q is confirmed: %w", key, err)
 		default:
-			return fmt.Errorf("%q is back, so the prefix is read again", r.Key)
+			return fmt.Errorf("%q is back, so the prefix is read again", key)
 		}
 	}
 	return nil

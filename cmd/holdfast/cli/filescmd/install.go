@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
 	"time"
@@ -12,9 +11,8 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/hooks"
-	"github.com/holdfast-db/holdfast/feature/delivery/keydir"
+	"github.com/holdfast-db/holdfast/feature/delivery/localstate"
 	"github.com/holdfast-db/holdfast/feature/delivery/loop"
-	"github.com/holdfast-db/holdfast/feature/delivery/origin"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -25,22 +23,20 @@ afterwards, the last good version is restored. With one of these hooks or with
 
 // installer connects a fileSync to the delivery loop, and is the loop's target.
 type installer struct {
-	loop.Driver[savedFiles] // its lock guards the fields below
-	hooks                   *hooks.Hooks
-	target                  followTarget
-	store                   *hooks.State
-	locator                 stateLocator
-	stored                  installState
-	// onDisk is stored as of the last save, and lastRead the last result of readCopy.
-	onDisk   installState
-	lastRead savedFiles
+	loop.Driver[int] // its lock guards the fields below
+	hooks            *hooks.Hooks
+	target           followTarget
+	store            *localstate.Store
+	contents         *localstate.Contents
+	locator          stateLocator
+	stored           installState
 
 	// digest, plan and write belong to the offered version.
-	digest string
-	plan   filePlan
-	write  func() error
-	// searched identifies the last version for which dropRolledBack has succeeded.
-	searched loop.Indexes
+	digest    string
+	plan      filePlan
+	write     func() error
+	rollbacks hooks.RollbackSearch
+	renamed   string // the last digest for which renameReleased has run
 	// retrying is set if the fileSync has seen that a retry is due, and so has had it confirmed.
 	retrying bool
 }
@@ -54,33 +50,47 @@ func (f *fileSync) openInstaller() error {
 	f.hooks.Inherit(token, f.cmd.ErrOrStderr())
 	n := &installer{hooks: &f.hooks, target: f.target, locator: f.locator()}
 	n.Policy, n.Target, n.Health, n.Warn = f.hooks.Policy(f.watch), n, &f.hooks, f.warnings.Warn
-	parent, force := realPath(cmp.Or(f.hooks.StateDir, n.locator.beside)), cliutil.AllSet(f.cmd, "force")
-	if dir, found := n.locator.find(); found && !force && realPath(n.locator.parent()) != parent {
-		return f.refuse(problem.New("use the same --state-dir as before, or remove that directory", "%s has its state in %s", f.target.path, dir))
+	force := cliutil.AllSet(f.cmd, "force")
+	previous, found := n.locator.find()
+	movesAway := found && f.hooks.StateDir != "" && realPath(filepath.Dir(previous)) != realPath(f.hooks.StateDir)
+	if movesAway && !force && !n.locator.isReleasedDefault(previous) {
+		return f.refuse(problem.New("use the same --state-dir as before, or remove that directory", "%s has its state in %s", f.target.path, previous))
 	}
-	if n.store, err = hooks.OpenState(parent, n.locator.identity, &n.stored); err != nil {
+	if err := n.open(); err != nil {
 		return err
 	}
-	n.onDisk, n.State = n.stored.snapshot(), n.stored.History
-	n.State.Step = n.stored.Step
+	if err := n.migrate(previous); err != nil {
+		n.close()
+		return err
+	}
 	if err := n.adoptHooks(force); err != nil {
 		n.close()
 		return f.refuse(err)
 	}
-	n.locator.setParent(parent)
-	if w := f.target.writer; w != nil {
-		w.SetKnown(n.stored.Known)
-		n.stored.Known = w.Known()
-		if n.State.Current.Digest != "" {
-			w.Former = n.stored.Former
-		}
-	}
+	n.locator.setParent(filepath.Dir(n.store.Dir()))
 	f.installer = n
 	if !n.stored.Reports && f.reads.Rev == 0 {
 		n.stored.Reports = true
 		n.save()
 	}
 	return nil
+}
+
+// open locks and reads the state under the first parent that can have it.
+func (n *installer) open() (first error) {
+	for _, parent := range n.locator.parents() {
+		dir := localstate.Dir(parent, n.locator.identity)
+		store, err := localstate.Open(filepath.Join(dir, versionsFile), &n.stored)
+		if err == nil {
+			n.store, n.contents, n.State = store, store.Contents(), n.stored.History
+			n.contents.Sweep(n.stored.usedContents(n.contents))
+			return nil
+		}
+		if first = cmp.Or(first, err); exists(dir) { // A new state elsewhere would lose the last good version.
+			return err
+		}
+	}
+	return first
 }
 
 // root returns the directory to which the names of saved files are relative.
@@ -94,16 +104,13 @@ func (t followTarget) root() string {
 func (n *installer) close() {
 	n.Close()
 	_ = os.RemoveAll(n.stagingDir())
+	_ = n.contents.Sync() // This closes the files that no save has needed.
 	n.store.Close()
 }
 
 // attemptID identifies a version together with the hooks that test it. It changes if the keys are written again.
 func (n *installer) attemptID(v version) string {
-	newest := uint64(1)
-	for _, r := range v.records {
-		newest = max(newest, r.ModifyRevision)
-	}
-	return fmt.Sprintf("%s %d %s", v.digest, newest, n.hooks.Fingerprint())
+	return fmt.Sprintf("%s %d %s", v.digest, v.generation, n.hooks.Fingerprint())
 }
 
 // allowRetry lets the next apply try v again if that is due, and reports whether it has. The installer may be nil.
@@ -128,16 +135,6 @@ func (n *installer) hasRejected(v version) bool {
 	return failed && !n.retrying
 }
 
-// knownFiles returns installState.Known, which the caller must not modify. The installer may be nil.
-func (n *installer) knownFiles() keydir.Hashes {
-	if n == nil {
-		return nil
-	}
-	n.Lock()
-	defer n.Unlock()
-	return n.stored.Known
-}
-
 // dropRolledBack rules out the saved versions that were rolled back before v. The installer may be nil.
 func (n *installer) dropRolledBack(ctx context.Context, c *client.Client, v version) {
 	if n == nil {
@@ -145,30 +142,12 @@ func (n *installer) dropRolledBack(ctx context.Context, c *client.Client, v vers
 	}
 	n.Lock()
 	defer n.Unlock()
-	if maps.Equal(n.searched, v.indexes) {
-		return
-	}
-	changed, err := hooks.DropRolledBack(ctx, c, &n.State, v.indexes)
+	changed, err := n.rollbacks.Drop(ctx, c, &n.State, v.indexes)
 	if changed {
 		n.save()
 	}
-	if err == nil {
-		n.searched = v.indexes
-	} else if ctx.Err() == nil {
+	if err != nil && ctx.Err() == nil {
 		n.Warn(err)
-	}
-}
-
-// inheritFiles keeps the files that an earlier command has left to this one, unless source may
-// lack their keys for another reason than a deletion.
-func (n *installer) inheritFiles(source origin.Record) {
-	n.Lock()
-	defer n.Unlock()
-	last := origin.At(n.target.path)
-	otherSource := last.Cluster != source.Cluster || last.Root != source.Root || last.Site != source.Site
-	if source.Partial || (last.Revision != 0 && otherSource) {
-		n.target.writer.SetKnown(nil)
-		n.stored.Known = nil
 	}
 }
 
@@ -193,11 +172,14 @@ func (n *installer) hold(ctx context.Context, v version, err error) {
 func (n *installer) apply(ctx context.Context, v version, write func() error) error {
 	n.Lock()
 	defer n.Unlock()
-	plan, err := n.target.plan(v.records, v.meta)
+	if w := n.target.writer; w != nil && n.retrying { // A local change may have removed the cause of the failure.
+		w.Examine = true
+	}
+	plan, err := n.target.plan()
 	n.Indexes, n.digest, n.plan, n.write = v.indexes, v.digest, plan, write
 	return n.Handle(ctx, fileEvent{
 		Kind: loop.Offered, Err: err, Retry: n.retrying, Changes: len(plan.names) > 0, Revertible: n.target.populated(),
-		Version: loop.Version[savedFiles]{Digest: v.digest, ID: n.attemptID(v), Index: v.meta.Index, Layers: v.layers, Empty: len(v.records) == 0},
+		Version: loop.Version[int]{Digest: v.digest, ID: n.attemptID(v), Index: v.meta.Index, Layers: v.layers, Empty: v.empty},
 	})
 }
 

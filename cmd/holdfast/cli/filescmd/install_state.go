@@ -1,104 +1,153 @@
 package filescmd
 
 import (
+	"bytes"
 	"crypto/sha256"
+	"encoding/gob"
+	"iter"
 	"maps"
-	"reflect"
+	"slices"
 
-	"github.com/holdfast-db/holdfast/feature/delivery/keydir"
+	"github.com/holdfast-db/holdfast/feature/delivery/localstate"
 	"github.com/holdfast-db/holdfast/feature/delivery/loop"
-	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 )
+
+// versionsFile is the name of the file that holds an installState.
+const versionsFile = "versions"
+
+// maxUndoes is the number of layers above which an installState merges those that belong to no version.
+const maxUndoes = 32
 
 // installState is saved before each step, so that a command that was killed can continue without the cluster.
 type installState struct {
-	// Step is the stored place of History.Step.
-	Step loop.Step
-	// History is the loop's state as of the last save. The saved files of each version turn the target into that version.
-	History loop.State[savedFiles]
+	// History is the loop's state as of the last save. The saved number of a version is that of the layer of Undoes that
+	// holds the files which its successor has replaced. It is 0 while there is no successor.
+	History loop.State[int]
+	// Undoes holds those layers. A version comes back with its own layer over all that have higher numbers.
+	Undoes map[int]undoLayer
 	// Undo holds the files that undo an unfinished write.
 	Undo savedFiles
-	// Known lets the next command delete the files whose keys have disappeared in the meantime.
-	Known keydir.Hashes
-	// Former lets it give a file whose key returns the permissions that it had.
-	Former keydir.Former
 	// Copy is a whole copy of the current version, in case the target is emptied or another command replaces it.
-	Copy savedFiles
+	Copy localstate.Map[savedFile]
 	// Reports is set once a command without --rev has used the target.
 	Reports bool
 	// Checks, Reloads and Monitors are set if the last command had --check, --reload and --health.
 	Checks, Reloads, Monitors bool
+	// LastUndo is the highest number that a layer has had.
+	LastUndo int
 }
 
-// stateUpdate turns one installState into the next. Of the fields with an entry for every file, it has only the changes.
-type stateUpdate struct {
-	Rest   installState
-	Copy   mapUpdate[savedFile]
-	Known  mapUpdate[[sha256.Size]byte]
-	Former mapUpdate[*atomicfile.Permissions]
+// undoLayer identifies encoded savedFiles among the contents. Only a rollback needs them, so they take no memory.
+type undoLayer struct {
+	Sum  localstate.Sum
+	Size int
 }
 
-// since returns the update that turns old into s.
-func (s installState) since(old installState) stateUpdate {
-	u := stateUpdate{
-		Rest:   s,
-		Copy:   updateOf(old.Copy, s.Copy, savedFile.equal),
-		Known:  updateOf(old.Known, s.Known, func(a, b [sha256.Size]byte) bool { return a == b }),
-		Former: updateOf(old.Former, s.Former, func(a, b *atomicfile.Permissions) bool { return reflect.DeepEqual(a, b) }),
+func (l undoLayer) load(contents *localstate.Contents) (files savedFiles, _ error) {
+	data, err := contents.Get(l.Sum)
+	if err != nil {
+		return nil, err
 	}
-	u.Rest.Copy, u.Rest.Known, u.Rest.Former = nil, nil, nil
+	return files, gob.NewDecoder(bytes.NewReader(data)).Decode(&files)
+}
+
+// changes returns the update for Update since the last call.
+func (s *installState) changes() installState {
+	u := *s
+	u.Copy = s.Copy.Changes()
 	return u
 }
 
-// Update implements hooks.Updatable.
+// Update implements localstate.Updatable.
 func (s *installState) Update(decode func(any) error) error {
-	var u stateUpdate
+	var u installState
 	if err := decode(&u); err != nil {
 		return err
 	}
-	u.Rest.Copy, u.Rest.Known, u.Rest.Former = u.Copy.apply(s.Copy), u.Known.apply(s.Known), u.Former.apply(s.Former)
-	*s = u.Rest
+	u.Copy = s.Copy.With(u.Copy)
+	*s = u
 	return nil
 }
 
-// snapshot returns s as it is now, for a later call of since. Only Former is ever modified in place.
-func (s installState) snapshot() installState {
-	s.Former = maps.Clone(s.Former)
-	return s
+// setUndo stores a layer.
+func (s *installState) setUndo(number int, files savedFiles, contents *localstate.Contents) error {
+	var data bytes.Buffer
+	if err := gob.NewEncoder(&data).Encode(files); err != nil {
+		return err
+	}
+	layer := undoLayer{sha256.Sum256(data.Bytes()), data.Len()}
+	if err := contents.Put(layer.Sum, data.Bytes()); err != nil {
+		return err
+	}
+	if s.Undoes == nil {
+		s.Undoes = map[int]undoLayer{}
+	}
+	s.Undoes[number], s.LastUndo = layer, max(s.LastUndo, number)
+	return nil
 }
 
-// mapUpdate holds the differences between two maps.
-type mapUpdate[V any] struct {
-	Set     map[string]V
-	Removed []string
-}
-
-func updateOf[V any](old, now map[string]V, equal func(a, b V) bool) mapUpdate[V] {
-	u := mapUpdate[V]{Set: map[string]V{}}
-	for name, v := range now {
-		if was, ok := old[name]; !ok || !equal(was, v) {
-			u.Set[name] = v
+// loadUndoes returns the files of the layers from the number first up to end, which is excluded.
+func (s *installState) loadUndoes(first, end int, contents *localstate.Contents) (savedFiles, error) {
+	files := savedFiles{}
+	for _, number := range slices.Backward(slices.Sorted(maps.Keys(s.Undoes))) {
+		if first <= number && number < end {
+			layer, err := s.Undoes[number].load(contents)
+			if err != nil {
+				return nil, err
+			}
+			maps.Copy(files, layer)
 		}
 	}
-	for name := range old {
-		if _, ok := now[name]; !ok {
-			u.Removed = append(u.Removed, name)
-		}
-	}
-	return u
+	return files, nil
 }
 
-// apply modifies m, which may be nil, and returns it. The result is nil if it would be empty.
-func (u mapUpdate[V]) apply(m map[string]V) map[string]V {
-	if m == nil {
-		m = map[string]V{}
+func (s *installState) dropUndoes(first, end int) {
+	maps.DeleteFunc(s.Undoes, func(number int, _ undoLayer) bool { return first <= number && number < end })
+}
+
+// trimUndoes drops the layers that no version of History needs. If many remain, it leaves one for each version.
+func (s *installState) trimUndoes(contents *localstate.Contents) error {
+	var starts []int
+	for _, v := range append(slices.Clip(s.History.Earlier), s.History.Current) {
+		if v.Saved != 0 {
+			starts = append(starts, v.Saved)
+		}
 	}
-	maps.Copy(m, u.Set)
-	for _, name := range u.Removed {
-		delete(m, name)
-	}
-	if len(m) == 0 {
+	starts = append(slices.Compact(starts), s.LastUndo+1)
+	s.dropUndoes(0, starts[0])
+	if len(s.Undoes) <= maxUndoes {
 		return nil
 	}
-	return m
+	for i, end := range starts[1:] {
+		files, err := s.loadUndoes(starts[i], end, contents)
+		if err == nil {
+			err = s.setUndo(starts[i], files, contents)
+		}
+		if err != nil {
+			return err
+		}
+		s.dropUndoes(starts[i]+1, end)
+	}
+	return nil
+}
+
+// usedContents yields the hash and the size of all contents that s needs.
+func (s *installState) usedContents(contents *localstate.Contents) iter.Seq2[localstate.Sum, int] {
+	return func(yield func(localstate.Sum, int) bool) {
+		yieldAll := func(files savedFiles) bool {
+			for _, file := range files {
+				if file.isOutside() && !yield(file.Sum, file.Size) {
+					return false
+				}
+			}
+			return true
+		}
+		for _, layer := range s.Undoes {
+			files, _ := layer.load(contents) // A rollback reports the error.
+			if !yield(layer.Sum, layer.Size) || !yieldAll(files) {
+				return
+			}
+		}
+		_ = yieldAll(s.Undo) && yieldAll(s.Copy.Entries)
+	}
 }

@@ -6,17 +6,21 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 
+	"github.com/holdfast-db/holdfast/feature/delivery/keydir"
 	"github.com/holdfast-db/holdfast/feature/delivery/loop"
 )
 
 // This file implements loop.Target for files.
 
-type fileEvent = loop.Event[savedFiles]
+type fileEvent = loop.Event[int]
 
-func (n *installer) stagingDir() string { return filepath.Join(n.store.Dir, "staged") }
+const stagingName = "staged"
+
+func (n *installer) stagingDir() string { return filepath.Join(n.store.Dir(), stagingName) }
 
 // isNew reports whether the offered version replaces another one that the hooks have installed.
 func (n *installer) isNew() bool {
@@ -29,11 +33,11 @@ func (n *installer) Check(ctx context.Context) error {
 		return fmt.Errorf("nothing was changed, because %w", err)
 	}
 	undo := savedFiles{}
-	if err := undo.add(n.target.root(), n.plan, nil); err != nil {
+	if err := n.addFiles(undo, n.plan.names); err != nil {
 		return err
 	}
 	if len(undo) > 0 && n.isNew() && n.target.populated() {
-		undo = undo.overlaid(n.stored.Copy.undoOfUntested(n.target.root(), n.plan, n.lastRead))
+		maps.Copy(undo, n.undoOfUntested(n.plan))
 	}
 	n.stored.Undo = undo
 	return nil
@@ -51,7 +55,7 @@ func (n *installer) checkStaged(ctx context.Context) error {
 	staged := filepath.Join(n.stagingDir(), filepath.Base(path))
 	err := os.Mkdir(n.stagingDir(), 0o700)
 	if err == nil || errors.Is(err, fs.ErrExist) {
-		err = n.plan.stage(staged)
+		err = n.plan.stage(staged, n.retrying)
 	}
 	if err != nil {
 		return fmt.Errorf("the new version cannot be staged for --check: %w", err)
@@ -69,38 +73,53 @@ func (n *installer) Write() fileEvent {
 		n.renewCopy(n.plan)
 		return e
 	}
-	files, last, undo := n.readCopy(n.plan), n.stored.Copy, n.stored.Undo
+	files, last, undo := n.readCopy(n.plan), n.copyInScope(n.plan), n.stored.Undo
 	switch {
 	case !n.isNew():
 	case !e.Revertible && last.populated():
 		undo, e.Changes, e.Revertible = undo.overlaid(last.recreated()), true, true
-	case !e.Changes && !files.sameValues(last): // Another command has written the files, without reloading them.
+	case !e.Changes && !(files.includesValues(last) && last.includesValues(files)): // Another command has written the files, without reloading them.
 		undo, e.Changes, e.Revertible = last.undoOf(n.plan), true, e.Revertible && len(last) > 0
 	}
-	if e.Revertible {
-		e.Rebase = undo.overlaid
+	if e.Revertible && len(undo) > 0 {
+		number := n.stored.LastUndo + 1
+		if err := n.stored.setUndo(number, undo, n.contents); err != nil {
+			e.Err = fmt.Errorf("cannot save the last good version: %w", err)
+			return e
+		}
+		e.Rebase = func(saved int) int { return cmp.Or(saved, number) }
 	}
-	n.stored.Copy, n.stored.Undo = files, nil
+	n.setCopy(last, files, n.plan)
+	n.stored.Undo = nil
 	return e
 }
 
 func (n *installer) Restore() error {
-	s, saved := &n.stored, n.State.Current.Saved
-	s.Undo, n.State.Current.Saved = s.Undo.overlaid(saved), nil
-	if s.Copy != nil {
-		s.Copy = s.Copy.overlaid(saved)
+	s := &n.stored
+	first := cmp.Or(n.State.Current.Saved, s.LastUndo+1)
+	saved, err := s.loadUndoes(first, s.LastUndo+1, n.contents)
+	if err != nil {
+		return fmt.Errorf("cannot restore the last good version: %w", err)
 	}
-	var err error
-	if n.Emptied() {
-		s.Undo, err = s.Undo.overlaid(s.Copy.recreated()), os.MkdirAll(n.target.root(), 0o755)
-		n.save() // After a kill, the target may no longer be empty.
-	}
-	for name, file := range s.Undo {
-		if w := n.target.writer; w != nil && !file.Exists {
-			w.Remember(name) // The version will be tried again.
+	s.dropUndoes(first, s.LastUndo+1)
+	s.Undo, n.State.Current.Saved = s.Undo.overlaid(saved), 0
+	hasCopy := len(s.Copy.Entries) > 0
+	for name, file := range saved {
+		if !file.Exists {
+			s.Copy.Delete(name)
+		} else if hasCopy {
+			s.Copy.Set(name, file)
 		}
 	}
-	if err := cmp.Or(err, s.Undo.restore(n.target.root())); err != nil {
+	if n.Emptied() {
+		s.Undo, err = s.Undo.overlaid(savedFiles(s.Copy.Entries).recreated()), os.MkdirAll(n.target.root(), 0o755)
+		n.save() // After a kill, the target may no longer be empty.
+	}
+	if w := n.target.writer; w != nil {
+		s.Undo.announceTo(w)
+		defer w.Settle()
+	}
+	if err := cmp.Or(err, s.Undo.restore(n.target.root(), n.contents)); err != nil {
 		return fmt.Errorf("cannot restore the last good version: %w", err)
 	}
 	n.target.restored(s.Undo)
@@ -108,21 +127,46 @@ func (n *installer) Restore() error {
 	return nil
 }
 
-func (n *installer) Reload(ctx context.Context) error { return n.hooks.Reload(ctx) }
-
-func (n *installer) Emptied() bool { return !n.target.populated() && n.stored.Copy.populated() }
-
-func (n *installer) Save() error {
-	if w := n.target.writer; w != nil {
-		n.stored.Known, n.stored.Former = w.Known(), w.Former
-	}
-	n.locator.setParent(filepath.Dir(n.store.Dir)) // The target may be new.
-	n.stored.Step, n.stored.History = n.State.Step, n.State
-	if !n.store.Append(n.stored.since(n.onDisk)) {
-		if err := n.store.Save(n.stored); err != nil {
-			return err
+// announceTo tells w that s is about to be restored. It drops the deletions of the entries that w has not made.
+func (s savedFiles) announceTo(w *keydir.Writer) {
+	var folders []string
+	files := map[string]keydir.Claim{}
+	for name, file := range s {
+		switch {
+		case file.Mode.IsDir():
+			folders = append(folders, name)
+		case file.Exists:
+			files[name] = keydir.Claim{Sum: file.Sum, Borrowed: !file.Owned}
+		case w.Made(name):
+			files[name] = keydir.Claim{}
+			w.Remember(name) // The version will be tried again.
+		default:
+			delete(s, name)
 		}
 	}
-	n.onDisk = n.stored.snapshot()
+	w.Expect(files, folders)
+}
+
+func (n *installer) Reload(ctx context.Context) error { return n.hooks.Reload(ctx) }
+
+func (n *installer) Emptied() bool {
+	return !n.target.populated() && savedFiles(n.stored.Copy.Entries).populated()
+}
+
+func (n *installer) Save() error {
+	n.locator.setParent(filepath.Dir(n.store.Dir())) // The target may be new.
+	return n.saveState()
+}
+
+func (n *installer) saveState() error {
+	s := &n.stored
+	s.History = n.State
+	if err := cmp.Or(s.trimUndoes(n.contents), n.contents.Sync()); err != nil {
+		return fmt.Errorf("cannot save the last good version: %w", err)
+	}
+	if err := n.store.Update(s.changes(), s); err != nil {
+		return err
+	}
+	n.contents.Tidy(s.usedContents(n.contents))
 	return nil
 }

@@ -181,7 +181,7 @@ func TestHookFlags_AreRejectedWhereTheyCannotWork(t *testing.T) {
 		"kv pull a/ d --check=":                               "--check is empty",
 		"kv pull a/ d --reload=true --dry-run":                "--dry-run cannot",
 		"kv pull a/ d --reload=true --health-grace=1s":        "only apply to --health",
-		"kv pull a/ d --state-dir=s":                          "only apply to a hook",
+		"kv render a/ --state-dir=s":                          "only apply to a hook",
 		"kv render a/ --check=true":                           "need a file",
 		"kv render a/ out.yaml":                               "--output",
 		"exec --prefix a/ --health=true --signal=HUP -- true": "needs --restart",
@@ -318,16 +318,15 @@ func TestKVPull_DeletesItsOwnFilesAfterARestart(t *testing.T) {
 	}
 }
 
-func TestKVPull_WatchObjectsToReplacingALocalFile(t *testing.T) {
-	for flag, want := range map[string]string{"--check=true": "own", "--mode=0600": "new"} {
+func TestKVPull_WatchReplacesALocalFileOnlyIfAllowed(t *testing.T) {
+	for flag, want := range map[string]string{"--check=true": "own", "--mode=0600": "own", "--allow=overwrite": "new", "--prune": "new"} {
 		s, work := clitest.StartSite(t)
 		index := s.Put("app/v", "1")
-		p := clitest.StartProcess(t, "kv", "pull", "--watch", "app/", work+"/conf", flag)
+		clitest.StartProcess(t, "kv", "pull", "--watch", "app/", work+"/conf", flag)
 		s.AwaitReport("app/", index, "")
 		must(t, os.WriteFile(work+"/conf/local", []byte("own"), 0o600))
-		s.Put("app/local", "new")
-		p.Await("is a local file")
-		awaitFile(t, work+"/conf/local", want)
+		s.AwaitReport("app/", s.Put("app/local", "new"), map[string]string{"own": "is a local file"}[want])
+		wantFile(t, work+"/conf/local", want)
 	}
 }
 

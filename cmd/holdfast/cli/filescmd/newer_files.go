@@ -45,7 +45,7 @@ func hasLaterPull(dir, prefix string, meta client.Meta) bool {
 func (f *fileSync) protectNewerFiles(v version, confirm func(context.Context) error) error {
 	var newer []string
 	behind := max(v.meta.Index, v.meta.Applied) < origin.At(f.target.path).Revision
-	for _, c := range f.target.changes(v.records) {
+	for _, c := range f.target.changes() {
 		name, _ := filepath.Rel(f.target.path, c.path)
 		folder, _ := filepath.Split(name)
 		switch pulledLater := f.target.directory && hasLaterPull(filepath.Dir(c.path), f.prefix+folder, v.meta); {

@@ -139,7 +139,7 @@ func (f *planFlags) run(cmd *cobra.Command, source upload.Source, effects comman
 		if report.Index, err = f.apply(ctx, cmd, c, source, plan, opts); err != nil {
 			return err
 		}
-		if err := consistency.AwaitRequired(cmd.Context(), cmd, c, prefix); err != nil {
+		if err := consistency.AwaitRequired(cmd.Context(), cmd, c, prefix, report.Index); err != nil {
 			return err
 		}
 	}
@@ -151,9 +151,9 @@ func (f *planFlags) run(cmd *cobra.Command, source upload.Source, effects comman
 
 // plan lists the prefix and compares it with the source. It also returns the metadata of the listing.
 func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, source upload.Source) (*upload.Plan, client.Meta, error) {
-	listed, meta, err := c.List(cmd.Context(), source.Prefix, client.Consistent())
+	listed, meta, err := c.List(cmd.Context(), source.Prefix, client.Consistent(), client.IgnoreHidden(source.Patterns()...))
 	if err == nil {
-		err = f.checkListing(cmd, c, source, listed, meta)
+		err = f.checkListing(cmd, source, listed, meta)
 	}
 	if err != nil {
 		return nil, meta, err
@@ -170,12 +170,9 @@ func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, source upload.Sou
 }
 
 // checkListing returns an error if the listing is no basis for a plan.
-func (f *planFlags) checkListing(cmd *cobra.Command, c *client.Client, source upload.Source, listed []command.Record, meta client.Meta) error {
+func (f *planFlags) checkListing(cmd *cobra.Command, source upload.Source, listed []command.Record, meta client.Meta) error {
 	prefix := source.Prefix
-	hidden, err := hidesKeys(cmd, f.conn, c, prefix, meta)
-	if err != nil {
-		return err
-	}
+	hidden := hidesKeys(f.conn, meta)
 	if hidden && source.IsDocument() {
 		return problem.New("set --token to a token that can, or load the values under a longer prefix",
 			"%s needs to read all keys under %q, and the token cannot", cmd.CommandPath(), cmp.Or(prefix, "/"))
@@ -183,7 +180,7 @@ func (f *planFlags) checkListing(cmd *cobra.Command, c *client.Client, source up
 	if err := checkVisible(cmd, prefix, hidden, f.prune); err != nil {
 		return err
 	}
-	return checkExcludes(cmd, source.Filter.Exclude, source.Name, prefix, listed)
+	return checkExcludes(cmd, source.Filter.Exclude, source.Name, prefix, slices.Values(listed))
 }
 
 // confirm adds the effects of the plan to the given ones, and reviews them all.
@@ -214,17 +211,10 @@ func (f *planFlags) confirm(cmd *cobra.Command, source upload.Source, plan *uplo
 	return review.Confirm(cmd, effects, action)
 }
 
-// hidesKeys reports whether ACLs may have hidden keys from the listing of prefix that returned meta.
-func hidesKeys(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, prefix string, meta client.Meta) (bool, error) {
-	if meta.Filtered || conn.Authenticates() {
-		return meta.Filtered, nil
-	}
-	// A node does not tell a client without a token that it has filtered a response.
-	decisions, _, err := c.Authorize(cmd.Context(), "", client.Permission{Resource: "key_prefix", Access: "read", Segment: prefix})
-	if err != nil && !cliutil.IsUnreadable(err) {
-		return false, fmt.Errorf("cannot check whether ACLs hide keys: %w", err)
-	}
-	return len(decisions) == 1 && !decisions[0].Allow, nil
+// hidesKeys reports whether ACLs may have hidden keys from the listing that returned meta. A node does not tell
+// a client without a token that it has filtered a response, so the rules decide for such a client.
+func hidesKeys(conn cliutil.Conn, meta client.Meta) bool {
+	return meta.Filtered || (meta.Restricted() && !conn.Authenticates())
 }
 
 // checkVisible warns if keys under prefix are hidden. With prune that is an error, because the command

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"maps"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -18,6 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/follow"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/review"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/delivery/keydir"
 	"github.com/holdfast-db/holdfast/feature/delivery/keysync"
@@ -39,22 +39,24 @@ type pullReport struct {
 // puller holds the flags and the state of kv pull.
 type puller struct {
 	followFlags
-	writer keydir.Writer
-	mode   string
-	yes    bool
-	last   *keydir.Result
-	keys   map[string]bool // the keys of the last write
-	noted  origin.KeyNote  // the part of the last write's notes that is the same for all files
-	tried  trial
-	past   pastValues
-	// staged is the cache of the directory that --check gets.
-	staged keydir.Cache
+	writer      keydir.Writer
+	mode        string
+	yes, dryRun bool
+	last        *keydir.Result
+	noted       origin.KeyNote                 // the part of the last write's notes that is the same for all files
+	tried       func() (*keydir.Result, error) // see trial
+	past        pastValues
+
+	view    *client.CacheView // the keys that the writer has been given
+	summary keySummary        // of those
 	// examined is the time of the last write that has looked at every file.
 	examined time.Time
+	recorded uint64 // the revision in the directory's origin after the last write
+	// previewed holds the names in which the directory that --check gets differs from the target. It is nil before the first check.
+	previewed []string
+	// stagedOthers holds the local files that it has got.
+	stagedOthers []string
 }
-
-// examineInterval is the time for which a watch writes only the keys that change, before it looks for local edits again.
-const examineInterval = 15 * time.Second
 
 // NewPullCommand returns the command "holdfast kv pull".
 func NewPullCommand() *cobra.Command {
@@ -67,9 +69,9 @@ atomically, and nothing outside DIR is written or deleted. New files can be read
 only by your user, unless --mode is set. Hidden names, editors' backups and
 .git are skipped.
 
-With --watch, the command keeps DIR current until it is interrupted, and deletes
-a file when it sees that its key is deleted. Other files are deleted only with
---prune.
+With --watch, the command keeps DIR current until it is interrupted. It deletes
+the files and folders that a pull has made once their keys are gone, and a new
+key does not replace a local file. Other files are deleted only with --prune.
 
 ` + hooksHelp + "\n\n" + follow.Help + "\n\n" + newerFilesHelp,
 		Example: `  holdfast kv pull app/ ./config
@@ -83,30 +85,30 @@ a file when it sees that its key is deleted. Other files are deleted only with
 			p.writer.Warn, p.writer.Confirm = cliutil.Warner(cmd), cliutil.OwnerGuard
 			p.writer.Protect = func(name string, next []byte) error {
 				p.warnIfPublic(cmd, name, next)
-				if file := p.path(name); origin.KeyNoteAt(file).Digest != origin.ContentDigest(origin.RegularContents(file)) {
-					return cliutil.CheckStrayFile(cmd, file, next, func() (bool, bool) { return p.wasPulled(cmd.Context(), name, next) })
+				if !p.isPulled(name) {
+					return cliutil.CheckStrayFile(cmd, p.path(name), next, func() (bool, bool) { return p.wasPulled(cmd.Context(), name, next) })
 				}
 				return nil
 			}
-			p.writer.Pulled = func(name string) bool { return origin.KeyNoteAt(p.path(name)).Name != "" }
-			p.writer.Former, p.writer.Cache, p.staged = p.readFormer(), keydir.Cache{}, keydir.Cache{}
+			p.writer.Pulled, p.writer.KeepsFiles = p.isPulled, !p.watch && !p.hooks.Any()
 
-			return p.run(cmd, []string{p.writer.Prefix}, followTarget{
-				path:      p.writer.Dir,
-				complete:  p.writer.Prune,
-				directory: true,
-				writer:    &p.writer,
-				populated: p.isPopulated,
-				prepare:   func(records []command.Record) error { return p.prepare(cmd, records) },
-				plan:      p.plan,
-				restored:  p.restored,
-				write: func(records []command.Record, meta client.Meta, wrote func(origin.Record)) error {
-					return p.write(cmd, records, meta, wrote)
-				},
+			return p.run(cmd, []string{p.prefix}, followTarget{
+				path:        p.writer.Dir,
+				complete:    p.writer.Prune,
+				directory:   true,
+				writer:      &p.writer,
+				open:        p.open,
+				populated:   p.isPopulated,
+				offer:       p.offer,
+				start:       func() { p.takeOver(cmd) },
+				prepare:     func() error { return p.prepare(cmd) },
+				plan:        p.plan,
+				restored:    p.restored,
+				write:       func(meta client.Meta, wrote func(origin.Record)) error { return p.write(cmd, meta, wrote) },
 				changes:     p.changes,
 				replaced:    p.replaced,
-				pruning:     func(records []command.Record, plan *command.Plan) string { return p.pruning(cmd, records, plan) },
-				stopPruning: func() { p.writer.Prune, p.tried = false, trial{} },
+				pruning:     func(plan *command.Plan) string { return p.pruning(cmd, plan) },
+				stopPruning: func() { p.writer.Prune, p.tried = false, nil },
 			})
 		},
 	}
@@ -114,7 +116,7 @@ a file when it sees that its key is deleted. Other files are deleted only with
 	p.add(cmd, "directory")
 	addFilterFlags(cmd, &p.writer.Filter)
 	cmd.Flags().BoolVar(&p.writer.Prune, "prune", false, "delete the files under DIR that have no key")
-	cmd.Flags().BoolVar(&p.writer.DryRun, "dry-run", false, "show the changes without making them")
+	cmd.Flags().BoolVar(&p.dryRun, "dry-run", false, "show the changes without making them")
 	cmd.Flags().BoolVar(&p.yes, "yes", false, "skip the confirmation prompt of --prune")
 	cmd.Flags().StringVar(&p.mode, "mode", "", "permissions of all files in octal (default: 0600 for new files, and unchanged for others)")
 	return cmd
@@ -123,9 +125,9 @@ a file when it sees that its key is deleted. Other files are deleted only with
 func (p *puller) configure(prefix, dir string) (err error) {
 	w := &p.writer
 	switch {
-	case p.watch && w.DryRun:
+	case p.watch && p.dryRun:
 		return problem.New("remove one of them", "--dry-run cannot be used with --watch")
-	case p.hooks.Any() && w.DryRun:
+	case p.hooks.Any() && p.dryRun:
 		return problem.New("remove one of them", "--dry-run cannot be used with --check, --reload or --health")
 	case p.yes && !w.Prune:
 		return problem.New("add --prune, or remove the flag", "--yes only applies to --prune")
@@ -133,7 +135,7 @@ func (p *puller) configure(prefix, dir string) (err error) {
 	if w.Mode, err = parseFileMode(p.mode); err != nil {
 		return err
 	}
-	if w.Prefix, err = folderPrefix(prefix); err != nil {
+	if p.prefix, err = folderPrefix(prefix); err != nil {
 		return err
 	}
 	w.Dir = dir
@@ -149,44 +151,40 @@ func parseFileMode(text string) (fs.FileMode, error) {
 	return fs.FileMode(mode), nil
 }
 
-// prepare implements followTarget.prepare.
-func (p *puller) prepare(cmd *cobra.Command, records []command.Record) error {
-	p.past.failed = false
-	if p.last == nil {
-		if err := checkExcludes(cmd, p.writer.Filter.Exclude, p.writer.Dir, p.writer.Prefix, records); err != nil {
-			return err
-		}
-		if !p.writer.Prune {
-			p.reportLeftovers(cmd, records)
-		}
+// open implements followTarget.open.
+func (p *puller) open(parents []string, identity string) (closeState func()) {
+	if !p.dryRun {
+		p.openManifest(parents, identity)
 	}
-	return p.checkNewKeys(cmd, records)
+	return p.writer.Store.Close
+}
+
+// prepare implements followTarget.prepare.
+func (p *puller) prepare(cmd *cobra.Command) error {
+	p.past.failed = false
+	// The first pull into a directory takes it over. From then on, an unattended watch replaces only what a pull has written.
+	p.writer.SparesLocal = p.watch && p.writer.Manifest.Source != "" && !review.Allowed(cmd).Has(command.EffectOverwrite)
+	if p.last != nil {
+		return nil
+	}
+	return checkExcludes(cmd, p.writer.Filter.Exclude, p.writer.Dir, p.prefix, p.view.List(""))
 }
 
 // write updates the directory, and reports what has changed since the last call.
-func (p *puller) write(cmd *cobra.Command, records []command.Record, meta client.Meta, wrote func(origin.Record)) error {
-	former := maps.Clone(p.writer.Former)
-	// Hooks must see the directory as it is. Its origin shows that no other pull has written it.
-	mustExamine := p.installer != nil || time.Since(p.examined) >= examineInterval || len(p.last.Failed) > 0
-	p.writer.OnlyChanges = !mustExamine && meta.Index != p.writtenAt && origin.At(p.writer.Dir).Revision == p.writtenAt
-	r, err := p.writer.Write(records)
+func (p *puller) write(cmd *cobra.Command, meta client.Meta, wrote func(origin.Record)) error {
+	r, err := p.writeFiles(meta, wrote)
 	if err != nil {
 		return err
 	}
-	if !p.writer.OnlyChanges {
-		p.examined = time.Now()
-	}
-	if !p.writer.DryRun {
-		wrote(p.noteFiles(records, r))
-		recordPull(p.writer.Dir, p.writer.Prefix, meta)
-		if p.installer == nil {
-			p.noteFormer(former)
+	last, skipped := p.last, r.Skipped
+	p.last, p.tried = r, nil
+	if last == nil { // Later changes of excluded keys are no news.
+		skipped = nil
+		for record := range p.view.List("") {
+			if name := strings.TrimPrefix(record.Key, p.prefix); p.writer.Filter.Skips(name) && name != "" {
+				skipped = append(skipped, name)
+			}
 		}
-	}
-	last := p.last
-	p.last, p.keys, p.tried = r, make(map[string]bool, len(records)), trial{}
-	for _, record := range records {
-		p.keys[record.Key] = true
 	}
 	if last != nil && len(r.Created)+len(r.Updated)+len(r.Deleted) == 0 && slices.Equal(r.Failed, last.Failed) && slices.Equal(r.Skipped, last.Skipped) {
 		return p.shortfall(r)
@@ -194,38 +192,59 @@ func (p *puller) write(cmd *cobra.Command, records []command.Record, meta client
 	for _, f := range r.Failed {
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: cannot update %s: %s\n", cliutil.Printable(f.Name), cliutil.Printable(f.Reason))
 	}
-	if len(r.Skipped) > 0 && !p.conn.JSON && (last == nil || !slices.Equal(r.Skipped, last.Skipped)) {
-		fmt.Fprintln(cmd.ErrOrStderr(), describeSkipped(r.Skipped, "skipped "))
+	if len(skipped) > 0 && !p.conn.JSON && (last == nil || !slices.Equal(r.Skipped, last.Skipped)) {
+		fmt.Fprintln(cmd.ErrOrStderr(), describeSkipped(skipped, "skipped "))
 	}
-	if err := p.print(cmd.OutOrStdout(), r, meta.Index); err != nil || len(r.Failed) == 0 || p.watch {
+	if err := p.print(cmd.OutOrStdout(), r, skipped, meta.Index); err != nil || len(r.Failed) == 0 || p.watch {
 		return cmp.Or(err, p.shortfall(r))
 	}
 	return problem.New("correct the causes above, or skip those names with --exclude", "%s could not be updated", units.Plural(len(r.Failed), "file"))
 }
 
-// noteFiles leaves an origin.KeyNote on each file that holds its key's value, so that a later pull may replace
-// or delete that file. It returns the origin of the directory, which lists the keys that could not be written.
-func (p *puller) noteFiles(records []command.Record, written *keydir.Result) origin.Record {
-	o, before := p.source(origin.Record{Directory: true, Filter: p.writer.Filter}), p.noted
-	p.noted = origin.KeyNote{Cluster: o.Cluster, Mode: o.Mode}
-	for _, r := range records {
-		switch name := strings.TrimPrefix(r.Key, p.writer.Prefix); {
-		case strings.HasSuffix(r.Key, "/") && len(r.Value) == 0: // a directory
-		case !p.writer.Holds(name, r.Value):
-			o.Omit(name)
-		case written.Touched[name] || p.noted != before:
-			o.NoteKey(p.writer.Dir, r)
+// writeFiles updates the files and their origin. It leaves an origin.KeyNote on each file that holds its key's value, so
+// that other commands know where it comes from.
+func (p *puller) writeFiles(meta client.Meta, wrote func(origin.Record)) (*keydir.Result, error) {
+	w := &p.writer
+	if p.dryRun {
+		return w.Plan()
+	}
+	o := p.source(origin.Record{Directory: true, Filter: w.Filter})
+	if noted := (origin.KeyNote{Cluster: o.Cluster, Mode: o.Mode}); noted != p.noted {
+		p.noted = noted
+		w.Retouch()
+	}
+	r, err := w.Write()
+	if err != nil {
+		return nil, err
+	}
+	w.SetSource(sourceID(o))
+	for _, name := range r.Touched {
+		record, _ := p.view.Get(p.prefix + name)
+		o.NoteKey(w.Dir, record)
+	}
+	for _, failure := range r.Failed {
+		if _, isKey := p.view.Get(p.prefix + failure.Name); isKey {
+			o.Omit(failure.Name)
 		}
 	}
-	return o
+	wrote(o)
+	recordPull(w.Dir, p.prefix, meta)
+	p.recorded = origin.At(w.Dir).Revision
+	if r.Examined {
+		p.examined = time.Now()
+	}
+	if p.previewed != nil {
+		p.previewed = p.previewed[:0]
+	}
+	return r, nil
 }
 
 func (p *puller) path(name string) string { return filepath.Join(p.writer.Dir, name) }
 
-func (p *puller) print(out io.Writer, r *keydir.Result, index uint64) error {
+func (p *puller) print(out io.Writer, r *keydir.Result, skipped []string, index uint64) error {
 	report := pullReport{
-		Index: index, DryRun: p.writer.DryRun, Created: orEmpty(r.Created), Updated: orEmpty(r.Updated), Deleted: orEmpty(r.Deleted),
-		Unchanged: r.Unchanged, Skipped: orEmpty(r.Skipped), Failed: append([]keydir.Failure{}, r.Failed...),
+		Index: index, DryRun: p.dryRun, Created: orEmpty(r.Created), Updated: orEmpty(r.Updated), Deleted: orEmpty(r.Deleted),
+		Unchanged: r.Unchanged, Skipped: orEmpty(skipped), Failed: append([]keydir.Failure{}, r.Failed...),
 	}
 	switch {
 	case p.conn.JSON && p.watch:

@@ -41,8 +41,8 @@ func TestKVPull_ReportsOmittedHooksWhereverTheStateIs(t *testing.T) {
 	clitest.SucceedLines(t, "kv put app/v 1", pull+state+" --reload=true")
 	clitest.WantLine(t, pull, 1, "bypasses")
 	s.AwaitReport("app/", 0, "") // The site still runs the newest version.
-	for flags, want := range map[string]string{"": "bypasses", state + " --check=true": "omits", " --check=true": "has its state in"} {
-		index := s.Put("app/v", want)
+	for flags, want := range map[string]string{"": "bypasses", state + " --check=true": "omits", " --check=true": "omits", state + "2 --check=true": "has its state in"} {
+		index := s.Put("app/v", want+flags)
 		clitest.WantLine(t, pull+flags, 1, want)
 		s.AwaitReport("app/", index, want)
 	}

@@ -1,15 +1,14 @@
 package filescmd
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
+	"sync"
 
 	"github.com/spf13/cobra"
 
@@ -19,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/delivery/document"
 	"github.com/holdfast-db/holdfast/feature/delivery/origin"
+	"github.com/holdfast-db/holdfast/feature/delivery/source"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -121,29 +121,25 @@ func (f *followFlags) renderTarget(cmd *cobra.Command, format document.Format, p
 		path = ""
 	}
 
-	var last struct {
+	var (
+		keys    source.Snapshot
 		records []command.Record
-		text    []byte
-	}
-	render := func(records []command.Record) ([]byte, error) { // Each guard needs the text, and a watch repeats them.
-		same := func(a, b command.Record) bool {
-			return a.Key == b.Key && a.Flags == b.Flags && bytes.Equal(a.Value, b.Value)
+		current version
+		render  func() ([]byte, error) // Each guard needs the text, and a watch repeats them.
+	)
+	offer := func(next source.Snapshot) version {
+		if !next.Equal(keys) {
+			records, current = mergeLayers(prefixes, next)
+			render = sync.OnceValues(func() ([]byte, error) { return document.Render(format, records, prefix) })
 		}
-		if last.text == nil || !slices.EqualFunc(records, last.records, same) {
-			text, err := document.Render(format, records, prefix)
-			if err != nil {
-				return nil, err
-			}
-			last.text = text
-		}
-		last.records = records
-		return last.text, nil
+		keys = next
+		return current
 	}
-	differs := func(records []command.Record) bool {
+	differs := func() bool {
 		if output == "-" || (isEmptyFile(output) && !f.allowEmpty) {
 			return false
 		}
-		text, err := render(records)
+		text, err := render()
 		return err == nil && !cliutil.FileHolds(output, text)
 	}
 	needsWrite := func(text []byte) bool {
@@ -151,22 +147,25 @@ func (f *followFlags) renderTarget(cmd *cobra.Command, format document.Format, p
 	}
 
 	return followTarget{
-		path: path,
+		path:  path,
+		offer: offer,
 		populated: func() bool {
 			_, err := os.Stat(path)
 			return !errors.Is(err, fs.ErrNotExist) && !isEmptyFile(path)
 		},
-		plan: func(records []command.Record, _ client.Meta) (filePlan, error) {
-			text, err := render(records)
-			plan := filePlan{stage: func(staged string) error { return os.WriteFile(staged, text, cmp.Or(mode, 0o600)) }}
+		plan: func() (filePlan, error) {
+			text, err := render()
+			name := filepath.Base(realPath(path))
+			plan := filePlan{whole: true, wanted: []string{name}, wants: func(string) bool { return false }}
+			plan.stage = func(staged string, _ bool) error { return os.WriteFile(staged, text, cmp.Or(mode, 0o600)) }
 			if needsWrite(text) {
-				plan.names = []string{filepath.Base(realPath(path))}
+				plan.names = plan.wanted
 			}
 			return plan, err
 		},
 		restored: func(savedFiles) { origin.At(path).WriteAt(path) }, // The directory has a copy of the origin.
-		write: func(records []command.Record, _ client.Meta, wrote func(origin.Record)) error {
-			text, err := render(records)
+		write: func(_ client.Meta, wrote func(origin.Record)) error {
+			text, err := render()
 			wasProtected := origin.At(path).Mode.Enforces()
 			if err == nil && needsWrite(text) {
 				err = cliutil.WriteSharedOutput(cmd, output, mode, func(w io.Writer) error {
@@ -183,14 +182,14 @@ func (f *followFlags) renderTarget(cmd *cobra.Command, format document.Format, p
 			}
 			return err
 		},
-		changes: func(records []command.Record) []fileChange {
-			if !differs(records) {
+		changes: func() []fileChange {
+			if !differs() {
 				return nil
 			}
 			return []fileChange{{path: output}}
 		},
-		replaced: func(records []command.Record) []replacedFile {
-			if !differs(records) {
+		replaced: func() []replacedFile {
+			if !differs() {
 				return nil
 			}
 			return []replacedFile{replacedDocument(output)}

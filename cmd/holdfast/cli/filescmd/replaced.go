@@ -73,18 +73,18 @@ type pruneError struct{ error }
 func (e pruneError) Unwrap() error { return e.error }
 
 // reviewFirstWrite confirms the effects on the files that the command finds at its start.
-func (f *fileSync) reviewFirstWrite(v version) error {
+func (f *fileSync) reviewFirstWrite() error {
 	if i := slices.IndexFunc(f.layers, (*layer).isCopying); i >= 0 {
 		cause := fmt.Sprintf("a mirror has not copied all keys under %q", f.layers[i].prefix)
 		if err := needFlag(f.cmd, "partial", cause, "wait until it is in sync, read from the mirror's source"); err != nil {
 			return err
 		}
 	}
-	plan := f.replacementEffects(v)
+	plan := f.replacementEffects()
 	onlyPrunes := len(plan.Effects) == 0
 	var action string
 	if f.target.pruning != nil {
-		action = f.target.pruning(v.records, &plan)
+		action = f.target.pruning(&plan)
 	}
 	_, err := review.Confirm(f.cmd, plan, action)
 	if err != nil && onlyPrunes {
@@ -98,14 +98,14 @@ func (f *fileSync) reviewFirstWrite(v version) error {
 	return err
 }
 
-// replacementEffects finds the links and the files of another origin that v destroys. A watch may start unattended,
+// replacementEffects finds the links and the files of another origin that the write destroys. A watch may start unattended,
 // so it only warns, unless the files have another owner. It then stops pruning, if that would delete files of another origin.
-func (f *fileSync) replacementEffects(v version) (plan command.Plan) {
+func (f *fileSync) replacementEffects() (plan command.Plan) {
 	if cliutil.AllSet(f.cmd, "force") {
 		return plan
 	}
 	var lesser command.Plan
-	for _, file := range f.target.replaced(v.records) {
+	for _, file := range f.target.replaced() {
 		next := f.source(origin.Record{})
 		watchDeletes := f.watch && file.deleted
 		switch hazard, otherOwner := file.hazard(next, f.target.complete); {

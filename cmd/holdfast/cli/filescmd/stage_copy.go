@@ -8,23 +8,24 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/hooks"
 	"github.com/holdfast-db/holdfast/feature/delivery/keydir"
+	"github.com/holdfast-db/holdfast/feature/delivery/localstate"
 	"github.com/holdfast-db/holdfast/feature/delivery/origin"
 )
 
-// copyTree makes to a copy of the directory from, if that exists, and writes only what differs from an earlier copy.
-// It omits special files, and those that a hook could not read either.
-func copyTree(from, to string) error {
+// copyTree makes the named entry of to a copy of the one in from, if that exists, and writes only what differs from
+// an earlier copy. It omits special files, and those that a hook could not read either.
+func copyTree(from, to, name string) error {
 	kept := map[string]bool{}
-	err := filepath.WalkDir(from, func(path string, e fs.DirEntry, err error) error {
+	err := filepath.WalkDir(filepath.Join(from, name), func(path string, e fs.DirEntry, err error) error {
 		copied := filepath.Join(to, strings.TrimPrefix(path, from))
 		switch {
 		case err != nil:
-		case e.IsDir() && (e.Name() == ".git" || strings.HasPrefix(e.Name(), hooks.StatePrefix)):
+		case e.IsDir() && (e.Name() == ".git" || strings.HasPrefix(e.Name(), localstate.Prefix)):
 			return fs.SkipDir
 		case e.IsDir():
 			err = copyDirectory(copied)
@@ -36,7 +37,7 @@ func copyTree(from, to string) error {
 			return nil
 		}
 		kept[copied] = kept[copied] || err == nil
-		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
+		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.ENOTDIR) {
 			return nil
 		}
 		return err
@@ -44,11 +45,13 @@ func copyTree(from, to string) error {
 	if err != nil {
 		return err
 	}
-	return filepath.WalkDir(to, func(path string, e fs.DirEntry, err error) error {
+	return filepath.WalkDir(filepath.Join(to, name), func(path string, e fs.DirEntry, err error) error {
 		if kept[path] {
 			return err
+		} else if e == nil {
+			return nil
 		}
-		if err := os.RemoveAll(path); err != nil || e == nil || !e.IsDir() {
+		if err := os.RemoveAll(path); err != nil || !e.IsDir() {
 			return err
 		}
 		return fs.SkipDir

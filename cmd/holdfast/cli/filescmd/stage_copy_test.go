@@ -12,11 +12,11 @@ import (
 func TestCopyTree_WritesOnlyWhatDiffers(t *testing.T) {
 	from := realPath(clitest.DirWith(t, map[string]string{"same": "1", "edited": "1", "spoiled": "1", "gone": "1", "d/a": "1"}))
 	to, outside := t.TempDir()+"/staged", t.TempDir()
-	must(t, copyTree(from, to))
+	must(t, copyTree(from, to, "."))
 	must(t, os.Link(to+"/same", outside+"/same"), os.WriteFile(from+"/edited", []byte("2"), 0o600), os.Remove(from+"/gone"))
 	// A hook may do anything to its copy.
 	must(t, os.WriteFile(to+"/spoiled", []byte("x"), 0o600), os.MkdirAll(to+"/extra/dir", 0o700), os.RemoveAll(to+"/d"), os.Symlink(outside, to+"/d"))
-	must(t, copyTree(from, to))
+	must(t, copyTree(from, to, "."))
 
 	var got []string
 	for _, pattern := range []string{"/*", "/*/*"} {

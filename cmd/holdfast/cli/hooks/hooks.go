@@ -1,5 +1,5 @@
 // Package hooks connects the delivery loop to the command line and the cluster. It runs the user's commands,
-// confirms a change with the leader, stores the loop's state, and sends its reports.
+// confirms a change with the leader, and sends the loop's reports.
 package hooks
 
 import (
@@ -43,26 +43,27 @@ type Hooks struct {
 	failures atomic.Uint32
 }
 
-// AddHealthFlags adds --health and its settings. The text stateDefault describes the default of --state-dir.
-func (h *Hooks) AddHealthFlags(cmd *cobra.Command, stateDefault string) {
+// AddHealthFlags adds --health and its settings.
+func (h *Hooks) AddHealthFlags(cmd *cobra.Command) {
 	set := cmd.Flags()
 	set.StringVar(&h.health, "health", "", "shell `command` that tests the program; three failures in ten runs restore the last good version")
 	set.DurationVar(&h.grace, "health-grace", 5*time.Second, "time that the program has to start or reload before --health runs")
 	set.DurationVar(&h.interval, "health-interval", reportInterval, "time between the runs of --health, at most 10s")
 	set.DurationVar(&h.revertWithin, "revert-within", time.Hour, "time after a change in which a failure of --health restores the last good version")
 	set.DurationVar(&h.timeout, "hook-timeout", 30*time.Second, "time after which a hook such as --health is killed and counts as failed")
-	set.StringVar(&h.StateDir, "state-dir", "", "`directory` in which to keep the last good version (default: "+stateDefault+")")
+	set.StringVar(&h.StateDir, "state-dir", "",
+		"`directory` for the command's state (default: $STATE_DIRECTORY, or holdfast in $XDG_STATE_HOME or ~/.local/state)")
 }
 
 // AddFileFlags adds the hooks of a command that writes files.
 func (h *Hooks) AddFileFlags(cmd *cobra.Command, target string) {
-	h.AddHealthFlags(cmd, "the parent of the "+target)
+	h.AddHealthFlags(cmd)
 	cmd.Flags().StringVar(&h.check, "check", "", "shell `command` that must accept the new "+target+", at $HOLDFAST_STAGED, before it is installed")
 	cmd.Flags().StringVar(&h.reload, "reload", "", "shell `command` to run after the "+target+" has changed; a failure restores the last good version")
 }
 
-// Validate rejects flags that are empty, out of range or without effect.
-func (h *Hooks) Validate(cmd *cobra.Command) error {
+// Validate rejects flags that are empty, out of range or without effect. hasState is set if the command has a state without hooks.
+func (h *Hooks) Validate(cmd *cobra.Command, hasState bool) error {
 	given := cmd.Flags().Changed
 	for _, name := range []string{"check", "reload", "health", "state-dir"} {
 		if given(name) && strings.TrimSpace(cmd.Flag(name).Value.String()) == "" {
@@ -72,7 +73,7 @@ func (h *Hooks) Validate(cmd *cobra.Command) error {
 	switch {
 	case !h.HasHealth() && (given("health-grace") || given("health-interval") || given("revert-within")):
 		return problem.New("add --health, or remove the flag", "--health-grace, --health-interval and --revert-within only apply to --health")
-	case !h.Any() && (given("hook-timeout") || given("state-dir")):
+	case !h.Any() && (given("hook-timeout") || (given("state-dir") && !hasState)):
 		return problem.New("add one, or remove the flag", "--hook-timeout and --state-dir only apply to a hook such as --health")
 	case min(h.grace, h.revertWithin) < 0:
 		return problem.New("use a duration such as 5s", "--health-grace and --revert-within must not be negative")

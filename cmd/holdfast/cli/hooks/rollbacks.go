@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"maps"
 	"slices"
 	"time"
 
@@ -27,25 +28,40 @@ func LayerDigest(records iter.Seq[command.Record]) string {
 	return fmt.Sprintf("%x", hash.Sum(nil))
 }
 
-// DropRolledBack rules out the versions with a write that a rollout has taken back by the given indexes, and reports
+// RollbackSearch looks for the rollbacks of rollouts, and reads each change only once. The zero value is ready for use.
+type RollbackSearch struct {
+	searched loop.Indexes
+	// written holds the first write of each rollout, by prefix and ID. One that is not found counts as older than all versions.
+	written map[[2]string]uint64
+}
+
+// Drop rules out the versions with a write that a rollout has taken back by the given indexes, and reports
 // whether there were any. If it fails, the next call searches the same changes again.
-func DropRolledBack[T any](ctx context.Context, c *client.Client, y *loop.State[T], indexes loop.Indexes) (changed bool, err error) {
+func (s *RollbackSearch) Drop[T any](ctx context.Context, c *client.Client, y *loop.State[T], indexes loop.Indexes) (changed bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, searchTimeout)
 	defer cancel()
 	oldest := y.Current.Index
 	for _, v := range slices.Backward(y.Earlier) {
 		oldest = cmp.Or(v.Index, oldest)
 	}
+	if s.written == nil {
+		s.written = map[[2]string]uint64{}
+	}
+	maps.DeleteFunc(s.written, func(_ [2]string, at uint64) bool { return at <= oldest })
 	before := *y
 	for prefix, index := range indexes {
-		written := map[string]uint64{} // A write that is not found counts as older than all versions.
-		withdrawn := false             // whether the search has passed the rollback of the current version
-		err = cmp.Or(err, searchPurposes(ctx, c, prefix, oldest, index, func(at uint64, kind command.PurposeKind, id string) {
+		after := oldest
+		if oldest > 0 && s.searched[prefix] <= index { // Otherwise the cluster has been rolled back.
+			after = max(oldest, s.searched[prefix])
+		}
+		withdrawn := y.Current.RolledBack && after > oldest // whether the search has passed the rollback of the current version
+		err = cmp.Or(err, searchPurposes(ctx, c, prefix, after, index, func(at uint64, kind command.PurposeKind, id string) {
+			rollout := [2]string{prefix, id}
 			switch kind {
 			case command.PurposeRollout:
-				written[id] = cmp.Or(written[id], at)
+				s.written[rollout] = cmp.Or(s.written[rollout], at)
 			case command.PurposeRollback:
-				hasWrite := func(v loop.Version[T]) bool { return written[id] <= v.Index && v.Index < at }
+				hasWrite := func(v loop.Version[T]) bool { return s.written[rollout] <= v.Index && v.Index < at }
 				y.Earlier = slices.DeleteFunc(slices.Clone(y.Earlier), hasWrite)
 				withdrawn = withdrawn || hasWrite(y.Current)
 			}
@@ -56,6 +72,8 @@ func DropRolledBack[T any](ctx context.Context, c *client.Client, y *loop.State[
 	}
 	if err != nil {
 		err = fmt.Errorf("cannot tell whether a saved version has been rolled back: %w", err)
+	} else {
+		s.searched = indexes
 	}
 	return len(y.Earlier) != len(before.Earlier) || y.Current.RolledBack != before.Current.RolledBack, err
 }
@@ -79,7 +97,7 @@ func searchPurposes(
 			kind, id := change.Author.MadeFor()
 			visit(change.Index, kind, id)
 			return nil
-		}, client.Stale())
+		}, client.Stale(), client.WithoutValues())
 		switch compacted, ok := errors.AsType[*client.Error](err); {
 		case errors.Is(err, command.ErrCompacted) && ok && compacted.Oldest > from:
 			from = compacted.Oldest
@@ -101,7 +119,7 @@ func afterGaps(ctx context.Context, c *client.Client, prefix string, from, to ui
 	first := to + 1
 	for from+1 < first {
 		span := client.Span{From: from + (first-from)/2, To: to, Limit: maxSearched}
-		if _, _, err := c.Changes(ctx, prefix, span, func(client.Change) error { return nil }, client.Stale()); errors.Is(err, command.ErrCompacted) {
+		if _, _, err := c.Changes(ctx, prefix, span, func(client.Change) error { return nil }, client.Stale(), client.WithoutValues()); errors.Is(err, command.ErrCompacted) {
 			from = span.From
 		} else {
 			first = span.From

@@ -142,7 +142,7 @@ func (e *keyEdit) editAndWrite(editor string, opts []client.WriteOption) (keep b
 		}
 		return true, problem.New("your text is in "+e.file, "%s was not changed, because the editor %q failed: %w", e.base.Key, editor, editorErr)
 	case unchanged:
-		if err := consistency.AwaitRequired(ctx, e.cmd, e.c, e.base.Key); err != nil {
+		if err := consistency.AwaitRequired(ctx, e.cmd, e.c, e.base.Key, 0); err != nil {
 			return false, err
 		}
 		return false, e.conn.Line(e.cmd, editReport{OK: true, Index: e.base.ModifyRevision},

@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/footprint"
 	"github.com/holdfast-db/holdfast/feature/proxy"
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/httpwire/route"
@@ -66,7 +67,7 @@ login or client certificate gives it none, unless you set --lend-token.`,
 			if os.Getenv("GOMAXPROCS") == "" { // The programs need CPUs too, and fewer threads hand over less work.
 				defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(max(runtime.GOMAXPROCS(0)/2, 1)))
 			}
-			releaseStartupPages()
+			footprint.ReleaseStartupPages()
 
 			cfg.Log.Info("listening", "address", l.Addr().String(), "nodes", strings.Join(cfg.Client.Addresses(), ","), "lends_token", lend)
 			_, _ = daemon.SdNotify(false, daemon.SdNotifyReady) // systemd reports a silent service itself

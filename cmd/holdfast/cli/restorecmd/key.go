@@ -73,7 +73,7 @@ func (f *undoFlags) restoreKey(cmd *cobra.Command, c *client.Client, key string)
 	}
 
 	if k.Action == "none" { // an earlier run may have timed out
-		err = consistency.AwaitRequired(ctx, cmd, c, key)
+		err = consistency.AwaitRequired(ctx, cmd, c, key, 0)
 	} else {
 		err = k.Write(ctx, c)
 	}

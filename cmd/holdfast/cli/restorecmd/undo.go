@@ -223,7 +223,11 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 		}
 	}
 	if steps.awaits {
-		if err := consistency.AwaitRequired(cmd.Context(), cmd, c, prefix); err != nil {
+		var written uint64
+		if steps.applies {
+			written = sum.Index
+		}
+		if err := consistency.AwaitRequired(cmd.Context(), cmd, c, prefix, written); err != nil {
 			return err
 		}
 	}

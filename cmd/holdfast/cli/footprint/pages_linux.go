@@ -1,4 +1,4 @@
-package proxycmd
+package footprint
 
 import (
 	"reflect"
@@ -9,10 +9,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// releaseStartupPages unmaps the binary's code and constants, which return from the file when they are used. Starting the
-// program has touched 30 MiB of them, and the proxy needs half.
-func releaseStartupPages() {
-	code, constant := reflect.ValueOf(releaseStartupPages).Pointer(), uintptr(unsafe.Pointer(unsafe.StringData("holdfast")))
+// ReleaseStartupPages unmaps the binary's code and constants, which return from the file when they are used. Starting the
+// program has touched 30 MiB of them, and one command needs half.
+func ReleaseStartupPages() {
+	code, constant := reflect.ValueOf(ReleaseStartupPages).Pointer(), uintptr(unsafe.Pointer(unsafe.StringData("holdfast")))
 	self, err := procfs.Self()
 	if err != nil {
 		return

@@ -1,0 +1,6 @@
+//go:build !linux
+
+package footprint
+
+// ReleaseStartupPages does nothing on this platform.
+func ReleaseStartupPages() {}
