@@ -288,3 +288,70 @@ func TestDeploy_WithPruneCountsOnlyTheKeysThatChange(t *testing.T) {
 		}
 	})
 }
+
+func TestDeploy_IgnoresTheChangesThatMatchAPattern(t *testing.T) {
+	agenttest.Simulate(t, func(w *agenttest.World) {
+		home := w.StartHome(1)
+		for _, h := range []*agenttest.Host{home, w.StartEdge("shop")} {
+			home.Put("app/old.beat", "1")
+			ignoring := []client.WriteOption{client.CAS(revisionOfApp(h)), client.IgnoreChanges("*.beat", "/run")}
+			remove(home, "app/old.beat")
+			home.Put("app/d/new.beat", "1")
+			home.Put("app/run/pid", "1")
+			wantDeploy(h, client.ErrPrefixChanged, sets("a=1"), ignoring[0])
+			ignoring[0] = client.CAS(wantDeploy(h, nil, sets("a="+h.Name), ignoring...))
+			home.Put("app/d/run", h.Name)
+			wantDeploy(h, client.ErrPrefixChanged, sets("a=2"), ignoring...)
+		}
+		for _, d := range []struct {
+			prune   bool
+			pattern string
+		}{{true, "*.beat"}, {false, "["}, {false, strings.Repeat("x", command.MaxIgnoredPatterns+1)}} {
+			_, err := home.KV().Deploy(w.Ctx, "app/", client.DeployRequest{Prune: d.prune}, client.CAS(1), client.IgnoreChanges(d.pattern))
+			if !client.IsRejected(err) {
+				w.Errorf("%+v: got %v", d, err)
+			}
+		}
+	})
+}
+
+func TestAwaitRequiredJournalsAt_NeedsNoCaughtUpSite(t *testing.T) {
+	for _, role := range []command.Role{command.RoleLearner, command.RoleEdge} {
+		agenttest.Simulate(t, func(w *agenttest.World) {
+			home := w.StartHome(1)
+			remote := w.Add("r1", "east", role)
+			w.Start(remote)
+			w.Throttle("east", 100_000)
+			var d client.DeployRequest
+			for i := range 40 {
+				d.Keys = append(d.Keys, client.DeployKey{Key: fmt.Sprint(i), Value: []byte(w.Noise(100_000))})
+			}
+			began := time.Now()
+			if err := remote.KV().AwaitRequiredJournalsAt(w.Ctx, "app/", wantDeploy(home, nil, d)); err != nil || time.Since(began) > 10*time.Second {
+				w.Errorf("at the %s, the wait has returned %v after %v", role, err, time.Since(began))
+			}
+		})
+	}
+}
+
+func TestChanges_OmitWhatTheCallerDoesNotNeed(t *testing.T) {
+	agenttest.Simulate(t, func(w *agenttest.World) {
+		home := w.StartHome(1)
+		home.Put("app/a", "b2xk")
+		from := home.Put("app/a", "new")
+		for query, want := range map[string]string{
+			"": "Value Prev", "&omit=prev": "Value", "&omit=values": "", "&omit=keys": "invalid", "&omit=prev&stream": "invalid",
+		} {
+			status, body := home.Request("GET", fmt.Sprint("/v1/changes/app/?from=", from, query), "", "", "")
+			var got []string
+			for part, present := range map[string]bool{"Value": strings.Contains(body, "bmV3"), "Prev": strings.Contains(body, "YjJ4aw"), "invalid": status == 400} {
+				if present != strings.Contains(want, part) {
+					got = append(got, part)
+				}
+			}
+			if got != nil {
+				w.Errorf("%s: wrong about %q: %s", query, got, body)
+			}
+		}
+	})
+}

@@ -16,7 +16,8 @@ func TestSitesReports_FiltersBySiteAndEscapesReasons(t *testing.T) {
 	clitest.WantParts(t, clitest.Run(t, "", "sites", "reports", "--site", "depot,shpo-1"), 1, `matches "shpo-1"`)
 }
 
-func TestSitesReports_OmitsAFailureOfTheAppliedIndex(t *testing.T) {
-	clitest.ServeFixed(t, http.StatusOK, nil, `[{"Site":"shop-1","Index":9,"State":"applied","FailedIndex":9,"Failure":"outage"}]`)
+func TestSitesReports_OmitsAFailureThatASuccessHasFollowed(t *testing.T) {
+	clitest.ServeFixed(t, http.StatusOK, nil, `[{"Site":"shop-1","Index":9,"State":"applied","FailedIndex":9,"Failure":"outage"},
+		{"Site":"shop-2","Index":9,"State":"applied","FailedIndex":7,"Failure":"outage"}]`)
 	clitest.WantParts(t, clitest.Run(t, "", "sites", "reports"), 0, "applied", "!outage")
 }
