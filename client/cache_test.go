@@ -256,7 +256,8 @@ func TestCache_IsNotFreshUntilItHasCaughtUp(t *testing.T) {
 		s := &prefixReplica{replicaSource: replicaSource{c: c}}
 		for _, fresh := range []bool{false, true} {
 			b, err := s.nextChanges(t.Context(), 0)
-			if s.apply(b); err != nil || s.freshAsOf.IsZero() == fresh {
+			s.apply(b)
+			if err != nil || s.freshAsOf.IsZero() == fresh {
 				t.Errorf("at revision %d, the state is fresh as of %v: %v", s.revision, s.freshAsOf, err)
 			}
 		}

@@ -37,7 +37,8 @@ func (s *Server) getChanges(x *Exchange) error {
 	if err == nil && x.Query.Among(ParamSet(ParamInit, ParamProgress)) != 0 {
 		err = BadRequest("Invalid init or progress: they only apply to a stream").Advise("add stream, or remove them")
 	}
-	if err == nil && x.Query.Has(ParamOmit) && (x.wantsFeed() || (c.omit != "prev" && c.omit != "values")) {
+	canOmit := !x.wantsFeed() && (c.omit == "prev" || c.omit == "values")
+	if err == nil && x.Query.Has(ParamOmit) && !canOmit {
 		err = BadRequest("Invalid omit: it must be prev or values, and does not apply to a stream")
 	}
 	if err == nil && c.from == 0 {

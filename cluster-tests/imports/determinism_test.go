@@ -32,6 +32,8 @@ var sameInEveryRelease = regexp.MustCompile(`^(` + strings.Join([]string{
 	`fmt\.(Errorf|Sprintf|Appendf|Fprintf)|regexp\.MustCompile`,
 	// Only our own code names the fields, and TestStoredText_JSON pins the encoding.
 	`encoding/json\.(Marshal|Unmarshal|RawMessage|Valid)`,
+	// They use no Unicode tables, the log holds only valid patterns, and TestMatch pins the results.
+	`path\.(Clean|Match)`,
 	// These read the fixed formats of a snapshot file.
 	`(archive/tar|bufio)\..*|github.com/klauspost/compress/gzip\.NewReader`,
 	// These have no bearing on the contents of the state.

@@ -18,10 +18,12 @@ func conditions(all []rollout.Summary) []command.Condition {
 	var l condition.List
 	for _, r := range all {
 		var kind *condition.Kind
+		halted := r.Halted && !r.Resolved
+		restored := r.State == command.RolloutRolledBack && !r.Inexact && r.Failing == 0
 		switch {
-		case r.Halted && !r.Resolved && r.State == command.RolloutRolledBack && !r.Inexact && r.Failing == 0:
+		case halted && restored:
 			kind = condition.RolloutRolledBack
-		case r.Halted && !r.Resolved:
+		case halted:
 			kind = condition.RolloutHalted
 		case r.Failing > 0:
 			kind = condition.RolloutFailing

@@ -64,7 +64,8 @@ func (f *fileSync) checkAccess(l *layer, v version) error {
 func (f *fileSync) hidesKeys(l *layer) (_ bool, err error) {
 	meta := l.view.Meta()
 	if meta.Restricted() && f.conn.Authenticates() {
-		_, meta, err = f.client.Keys(f.cmd.Context(), l.prefix, "", client.AtRevision(l.view.Revision(), 0), client.Limit(1), client.IgnoreHidden(f.target.ignored()...))
+		revision, ignored := client.AtRevision(l.view.Revision(), 0), client.IgnoreHidden(f.target.ignored()...)
+		_, meta, err = f.client.Keys(f.cmd.Context(), l.prefix, "", revision, ignored, client.Limit(1))
 	}
 	return hidesKeys(f.conn, meta), err
 }

@@ -86,9 +86,10 @@ func (n *installer) open() (first error) {
 			n.contents.Sweep(n.stored.usedContents(n.contents))
 			return nil
 		}
-		if first = cmp.Or(first, err); exists(dir) { // A new state elsewhere would lose the last good version.
+		if exists(dir) { // A new state elsewhere would lose the last good version.
 			return err
 		}
+		first = cmp.Or(first, err)
 	}
 	return first
 }

@@ -119,7 +119,8 @@ func afterGaps(ctx context.Context, c *client.Client, prefix string, from, to ui
 	first := to + 1
 	for from+1 < first {
 		span := client.Span{From: from + (first-from)/2, To: to, Limit: maxSearched}
-		if _, _, err := c.Changes(ctx, prefix, span, func(client.Change) error { return nil }, client.Stale(), client.WithoutValues()); errors.Is(err, command.ErrCompacted) {
+		_, _, err := c.Changes(ctx, prefix, span, func(client.Change) error { return nil }, client.Stale(), client.WithoutValues())
+		if errors.Is(err, command.ErrCompacted) {
 			from = span.From
 		} else {
 			first = span.From
