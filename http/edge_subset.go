@@ -108,9 +108,9 @@ func (x *Exchange) checkSubset() (command.ReadInfo, error) {
 
 // whileListed calls wait with a context that is canceled when the edge's subset may have changed.
 // It reports whether wait returned true or was interrupted for that reason.
-// The wait also ends when dismissed is closed.
-func (x *Exchange) whileListed(dismissed <-chan struct{}, wait func(context.Context) bool) bool {
-	if !x.s.IsEdge() && dismissed == nil {
+// The wait also ends when dismissed or leaderless is closed.
+func (x *Exchange) whileListed(dismissed, leaderless <-chan struct{}, wait func(context.Context) bool) bool {
+	if !x.s.IsEdge() && dismissed == nil && leaderless == nil {
 		return wait(x.Context())
 	}
 	changed, stop := x.watchSubset()
@@ -124,6 +124,7 @@ func (x *Exchange) whileListed(dismissed <-chan struct{}, wait func(context.Cont
 		select {
 		case <-changed:
 		case <-dismissed:
+		case <-leaderless:
 		case <-ctx.Done():
 		}
 		cancel()

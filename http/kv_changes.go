@@ -54,6 +54,7 @@ func (s *Server) getChanges(x *Exchange) error {
 	var index uint64 // the response is complete up to this revision
 	deadline, paused := x.start.Add(opts.Wait), false
 	for waiting, mayHold := opts.Wait > 0, opts.Wait > 0 && !x.Query.Has(ParamTo); ; {
+		leaderless := x.leaderLoss(opts.Mode)
 		info, err := x.Store.Read(x.Context(), opts, func(v command.View) error {
 			x.clusterHeader(v.Cluster().ID)
 			if err := c.findEnd(v); err != nil {
@@ -82,9 +83,14 @@ func (s *Server) getChanges(x *Exchange) error {
 			// once more even if the wait times out, so that the response headers are current.
 			c.from = c.next
 			dismissed := x.dismissal(opts.Mode)
-			waiting = x.whileListed(dismissed, func(ctx context.Context) bool { return s.awaitRevision(ctx, c.next, x.limitToTokenExpiry(deadline)) })
+			waiting = x.whileListed(dismissed, leaderless, func(ctx context.Context) bool {
+				return s.awaitRevision(ctx, c.next, x.limitToTokenExpiry(deadline))
+			})
 			if wake.IsClosed(dismissed) {
 				return x.dismiss()
+			}
+			if x.goesElsewhere() && wake.IsClosed(leaderless) {
+				waiting = false // The response tells the client.
 			}
 			continue
 		}

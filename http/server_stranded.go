@@ -125,6 +125,18 @@ func (x *Exchange) goesElsewhere() bool {
 	return x.ifStranded == heartbeat.Refuse && x.s.readiness.stranded.Load()
 }
 
+// leaderLoss returns a channel that is closed when a waiting read must be repeated, because the node has lost its leader.
+// It is nil if the read does not depend on that.
+func (x *Exchange) leaderLoss(mode command.ReadMode) <-chan struct{} {
+	if x.ifStranded == heartbeat.Refuse && mode != command.ReadDefault {
+		return x.s.readiness.becameStranded.Wait()
+	}
+	if mode == command.ReadConsistent {
+		return x.s.readiness.cutOff.Wait()
+	}
+	return nil
+}
+
 // refusesRead reports whether a read needs a leader, and its client goes elsewhere for that. A request with
 // another method than GET may have written something already, so that it must not be repeated.
 func (x *Exchange) refusesRead(o command.ReadOptions) bool {

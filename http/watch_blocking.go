@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/httpwire/heartbeat"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
@@ -177,13 +176,7 @@ func (x *Exchange) readAndSleep(t command.Target, mode command.ReadMode, read fu
 
 	changed, stop := x.Store.Watch(t)
 	defer stop()
-	var leaderless <-chan struct{}
-	if x.ifStranded == heartbeat.Refuse && mode != command.ReadDefault {
-		leaderless = x.s.readiness.becameStranded.Wait()
-	} else if mode == command.ReadConsistent {
-		leaderless = x.s.readiness.cutOff.Wait()
-	}
-
+	leaderless := x.leaderLoss(mode)
 	index, err := read()
 	if err != nil || !x.knows(index) {
 		return false, err
