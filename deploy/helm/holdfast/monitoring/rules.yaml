@@ -1301,11 +1301,21 @@ groups:
         annotations:
           description: see holdfast rollout status ID, and then roll out a corrected version or delete the rollout
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#rollout_halted
-          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}a site''s failure has halted the rollout'
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}a site''s failure has halted the rollout, and not all sites work with their previous version'
         expr: max without (edge) (job_subject:holdfast_condition:max{code="rollout_halted"})
         for: 1m
         labels:
           code: rollout_halted
+          severity: warning
+      - alert: HoldfastRolloutHalted
+        annotations:
+          description: see holdfast rollout status ID, and then roll out a corrected version or delete the rollout
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/conditions.md#rollout_rolled_back
+          summary: '{{ with $labels.site }}Site {{ . }}: {{ end }}{{ if and $labels.subject (ne $labels.subject $labels.site) }}{{ $labels.subject }}: {{ end }}a site''s failure has halted the rollout, and all sites have their previous version back'
+        expr: max without (edge) (job_subject:holdfast_condition:max{code="rollout_rolled_back"})
+        for: 1m
+        labels:
+          code: rollout_rolled_back
           severity: warning
       - alert: HoldfastRolloutWaiting
         annotations:
