@@ -85,10 +85,12 @@ var limits = map[string]struct{ pkg, expressions string }{
 
 	"A version, or the keys that it replaces at a site": {"command", "MaxDeployKeys, MaxDeployBytes"},
 	"The different previous versions of all sites":      {"feature/rollouts/rollout", "maxPreviousBytes"},
-	"Waves":                          {"feature/rollouts/rollout", "maxWaves"},
-	"Sites that are written at once": {"feature/rollouts/rollout", "batchSites, batchBytes"},
-	"Stored rollouts":                {"feature/rollouts/rollout", "keptRollouts, maxRollouts"},
-	"Reports of programs":            {"feature/rollouts/sitereport", "maxPerOwner, maxPerNode, maxPerSite"},
+	"The sources of all sites together":                 {"command", "MaxDeployBytes"},
+	"Source prefixes":                                   {"feature/rollouts/rollout", "maxSources"},
+	"Waves":                                             {"feature/rollouts/rollout", "maxWaves"},
+	"Sites that are written at once":                    {"feature/rollouts/rollout", "batchSites, batchBytes"},
+	"Stored rollouts":                                   {"feature/rollouts/rollout", "keptRollouts, maxRollouts"},
+	"Reports of programs":                               {"feature/rollouts/sitereport", "maxPerOwner, maxPerNode, maxPerSite"},
 }
 
 var (
