@@ -42,7 +42,7 @@ var droppedFacts = regexp.MustCompile(`^(` + strings.Join([]string{
 	`(error|exit) edge_too_old`, `route \S+ /v1/edges/\S+ 409`, `route .* Older`,
 	`route .* query (partial|pretty|stale|consistent|recurse|keys|count|raw|strict|stream|init|force|held|renew) is string`, // now described as Booleans
 	`flag holdfast rollout start --from string`, // it may now be repeated
-	`route \S+ /v1/jobs.* AllowTokenLoss`, // the reference showed it there by mistake
+	`route \S+ /v1/jobs.* AllowTokenLoss`,       // the reference showed it there by mistake
 }, "|") + `)( |$)`)
 
 var record = flag.Bool("record", false, "write the command tree of the last release to testdata")

@@ -13,15 +13,17 @@ import (
 func (p *pass) deleteUnwanted() {
 	if p.Prune && p.Examined {
 		p.prune(p.root, ".")
-	} else if p.KeepsFiles && !p.Prune {
-		return
 	}
-	for _, name := range p.Scope {
+	scope := p.Scope
+	if p.KeepsFiles && !p.Prune {
+		scope = slices.DeleteFunc(slices.Clone(scope), func(name string) bool { return !p.NeedsPlaceOf(name) })
+	}
+	for _, name := range scope {
 		if !p.wantsFile(name) {
 			p.deleteClaimed(name)
 		}
 	}
-	for _, name := range slices.Backward(p.Scope) {
+	for _, name := range slices.Backward(scope) {
 		_, claimed := p.Manifest.Folders.Entries[name]
 		needsPlace := p.wantsFile(name) && (claimed || (p.Prune && !p.Holds(name, p.files[name].sum)))
 		if p.folders[name] == 0 && (claimed || needsPlace) {

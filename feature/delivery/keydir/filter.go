@@ -1,5 +1,5 @@
-// Package keydir reads a directory as keys, and writes keys to a directory. All access goes through
-// an os.Root, so that no name or symbolic link leads outside the directory.
+// Package keydir reads a directory as keys, and writes keys to a directory. All reads of values, writes and
+// deletions go through an os.Root, so that no name or symbolic link leads outside the directory.
 package keydir
 
 import (
@@ -45,6 +45,11 @@ func (f Filter) Skips(name string) bool {
 		}
 	}
 	return pathmatch.Patterns(f.Exclude).Matches(name)
+}
+
+// Excludes reports whether the user has excluded the name, so that its key does not matter.
+func (f Filter) Excludes(name string) bool {
+	return name != "" && pathmatch.Patterns(f.Exclude).Matches(name)
 }
 
 // Patterns returns patterns for the excluded and the hidden names, as many as fit into a request.

@@ -97,8 +97,11 @@ func (w *Writer) Settle() {
 			m.Files.Delete(name)
 		}
 	}
-	for dir := range parents {
-		atomicfile.RemoveAbandoned(atomicfile.Host, w.path(dir))
+	if root, err := openRoot(w.Dir); err == nil {
+		for dir := range parents {
+			atomicfile.RemoveAbandoned(root, dir)
+		}
+		_ = root.Close()
 	}
 	for _, dir := range m.NextFolders {
 		if id := folderID(w.path(dir)); id != 0 {

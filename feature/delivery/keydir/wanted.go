@@ -10,7 +10,6 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/delivery/localstate"
-	"github.com/holdfast-db/holdfast/internal/util/pathmatch"
 )
 
 // wanted holds the files and folders that the keys call for. All names are relative to the directory.
@@ -27,11 +26,6 @@ type wanted struct {
 type wantedFile struct {
 	value []byte
 	sum   localstate.Sum
-}
-
-// Excludes reports whether the user has excluded the name, so that its key does not matter.
-func (f Filter) Excludes(name string) bool {
-	return name != "" && pathmatch.Patterns(f.Exclude).Matches(name)
 }
 
 // Want makes the next Write give the named key its file or folder, or remove that if r is nil. It keeps r.Value.
@@ -83,6 +77,16 @@ func (w *wanted) countKey(name string, n int) {
 
 // Wants reports whether a key calls for a file or a folder of that name.
 func (w *wanted) Wants(name string) bool { return w.wantsFile(name) || w.folders[name] > 0 }
+
+// NeedsPlaceOf is like Wants, but also true if a key calls for a file in the place of a folder above the name.
+func (w *wanted) NeedsPlaceOf(name string) bool {
+	for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
+		if w.wantsFile(dir) {
+			return true
+		}
+	}
+	return w.Wants(name)
+}
 
 func (w *wanted) wantsFile(name string) bool {
 	_, ok := w.files[name]

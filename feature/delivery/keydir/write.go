@@ -22,7 +22,7 @@ type Writer struct {
 	// existing ones keep their mode.
 	Mode fs.FileMode
 	// Prune deletes all files that have no key. Without it, Write deletes only the unmodified files of its manifest,
-	// and with KeepsFiles none at all.
+	// and with KeepsFiles only those whose place a key needs.
 	Prune, KeepsFiles bool
 	// SparesLocal makes a key fail instead of replacing a file that comes from no key.
 	SparesLocal bool

@@ -99,9 +99,17 @@ func (s *Store) read(v any) error {
 	return cmp.Or(err, s.readUpdates(updates, v))
 }
 
+// IsOwn reports whether the directory of a store exists and belongs to this user.
+func IsOwn(dir string) bool {
+	info, err := os.Stat(dir)
+	return err == nil && isOwn(info)
+}
+
+func isOwn(info fs.FileInfo) bool { return int(info.Sys().(*syscall.Stat_t).Uid) == os.Geteuid() }
+
 func checkOwner(f *os.File) error {
 	info, err := f.Stat()
-	if err == nil && int(info.Sys().(*syscall.Stat_t).Uid) != os.Geteuid() {
+	if err == nil && !isOwn(info) {
 		return errors.New("it belongs to another user")
 	}
 	return err

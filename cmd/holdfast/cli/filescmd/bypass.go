@@ -66,7 +66,7 @@ func (l stateLocator) isReleasedDefault(dir string) bool {
 
 // parents returns the directories under which this command may keep its state, best first.
 func (l stateLocator) parents() []string {
-	if dir, found := l.find(); found && l.flag == "" && !l.isReleasedDefault(dir) {
+	if dir, found := l.find(); found && l.flag == "" && localstate.IsOwn(dir) && !l.isReleasedDefault(dir) {
 		return []string{filepath.Dir(dir)}
 	}
 	return l.usual
@@ -111,9 +111,11 @@ func (f *fileSync) refuse(reason error) error {
 func (f *fileSync) reportUntested(v version, reason error) {
 	var s installState
 	dir, _ := f.locator().find()
-	err := localstate.Read(filepath.Join(dir, versionsFile), &s)
-	needsReport := s.Reports && s.History.Current.Digest != v.digest
-	if (err != nil && !f.written) || (err == nil && !needsReport) {
+	needsReport := f.written // if the state cannot be read, or is that of an earlier release
+	if file := filepath.Join(dir, versionsFile); !exists(filepath.Join(dir, releasedFile)) && localstate.Read(file, &s) == nil {
+		needsReport = s.Reports && s.History.Current.Digest != v.digest
+	}
+	if !needsReport {
 		return
 	}
 	reporter := f.newReporter(false)

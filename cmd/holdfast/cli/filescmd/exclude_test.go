@@ -27,6 +27,7 @@ func TestExclude_CoversHiddenKeysButNoOthers(t *testing.T) {
 		clitest.SucceedLines(t, "kv sync repo app/"+flags)
 		awaitFile(t, "conf/v", fmt.Sprint(i))
 	}
+	s.AwaitReport("app/", s.Put("app/v", "reported"), "")
 	s.Put("app/secrets", "hidden, and not excluded")
 	clitest.WantLine(t, "kv sync repo app/"+flags, 1, "needs to read all keys")
 	s.Put("app/v", "next")

@@ -60,12 +60,10 @@ type followTarget struct {
 	path string
 	// complete makes the command fail unless the token can read all keys under the prefix.
 	complete bool
-	// directory is set if path names a directory.
-	directory bool
-	// writer writes that directory, and is nil for a file.
+	// writer writes the directory, and is nil for a file.
 	writer *keydir.Writer
 	// open, unless nil, reads what the target keeps under one of the parents. The caller must call the result at the end.
-	open func(parents []string, identity string) (closeState func())
+	open func(parents []string, identity string) (closeState func(), err error)
 	// populated reports whether the target holds any version.
 	populated func() bool
 	// offer gives the target the keys to which the following functions refer, and returns its part of their version.
@@ -89,6 +87,8 @@ type followTarget struct {
 	// stopPruning makes write keep the files that have no key. It is nil if the target deletes none.
 	stopPruning func()
 }
+
+func (t followTarget) isDirectory() bool { return t.writer != nil }
 
 // fileChange is a file that would be replaced or deleted, or created if missing is set.
 type fileChange struct {
@@ -168,7 +168,11 @@ func (f *followFlags) run(cmd *cobra.Command, prefixes []string, target followTa
 
 	r.confirmer = hooks.Confirmer{Required: f.hooks.Any()}
 	if target.open != nil {
-		defer target.open(r.locator().parents(), r.locator().identity)()
+		closeState, err := target.open(r.locator().parents(), r.locator().identity)
+		if err != nil {
+			return err
+		}
+		defer closeState()
 	}
 	if f.hooks.Any() {
 		err = r.openInstaller()
@@ -204,7 +208,7 @@ func (f *fileSync) reports() bool {
 	if f.installer != nil {
 		return f.installer.stored.Reports
 	}
-	return f.watch && !f.bypasses && (f.target.directory || isStorable(f.target.path))
+	return f.watch && !f.bypasses && (f.target.isDirectory() || isStorable(f.target.path))
 }
 
 func (f *fileSync) newReporter(watching bool) *hooks.Reporter {

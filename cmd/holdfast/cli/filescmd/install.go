@@ -6,13 +6,16 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/hooks"
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/delivery/localstate"
 	"github.com/holdfast-db/holdfast/feature/delivery/loop"
+	"github.com/holdfast-db/holdfast/feature/delivery/source"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -52,9 +55,10 @@ func (f *fileSync) openInstaller() error {
 	n.Policy, n.Target, n.Health, n.Warn = f.hooks.Policy(f.watch), n, &f.hooks, f.warnings.Warn
 	force := cliutil.AllSet(f.cmd, "force")
 	previous, found := n.locator.find()
-	movesAway := found && f.hooks.StateDir != "" && realPath(filepath.Dir(previous)) != realPath(f.hooks.StateDir)
+	movesAway := found && realPath(filepath.Dir(previous)) != realPath(n.locator.parents()[0])
 	if movesAway && !force && !n.locator.isReleasedDefault(previous) {
-		return f.refuse(problem.New("use the same --state-dir as before, or remove that directory", "%s has its state in %s", f.target.path, previous))
+		return f.refuse(problem.New("run the command with the same user and --state-dir as before, or add --force once to give up the saved versions",
+			"%s has its state in %s", f.target.path, previous))
 	}
 	if err := n.open(); err != nil {
 		return err
@@ -68,7 +72,7 @@ func (f *fileSync) openInstaller() error {
 		return f.refuse(err)
 	}
 	n.locator.setParent(filepath.Dir(n.store.Dir()))
-	f.installer = n
+	f.installer, f.target = n, f.target.lockedBy(n)
 	if !n.stored.Reports && f.reads.Rev == 0 {
 		n.stored.Reports = true
 		n.save()
@@ -94,9 +98,47 @@ func (n *installer) open() (first error) {
 	return first
 }
 
+// lockedBy returns a target for use outside the loop. The health monitor may restore files at any time, and holds lock
+// while it does. The loop calls plan, write and restored, which therefore stay as they are.
+func (t followTarget) lockedBy(lock sync.Locker) followTarget {
+	if !t.isDirectory() { // Only the writer's state is shared.
+		return t
+	}
+	hold := func() (release func()) {
+		lock.Lock()
+		return lock.Unlock
+	}
+	locked := t
+	locked.offer = func(keys source.Snapshot) version {
+		defer hold()()
+		return t.offer(keys)
+	}
+	locked.start = func() {
+		defer hold()()
+		t.start()
+	}
+	locked.prepare = func() error {
+		defer hold()()
+		return t.prepare()
+	}
+	locked.changes = func() []fileChange {
+		defer hold()()
+		return t.changes()
+	}
+	locked.replaced = func() []replacedFile {
+		defer hold()()
+		return t.replaced()
+	}
+	locked.pruning = func(plan *command.Plan) string {
+		defer hold()()
+		return t.pruning(plan)
+	}
+	return locked
+}
+
 // root returns the directory to which the names of saved files are relative.
 func (t followTarget) root() string {
-	if t.directory {
+	if t.isDirectory() {
 		return realPath(t.path)
 	}
 	return filepath.Dir(realPath(t.path))

@@ -61,9 +61,12 @@ func (n *installer) setCopy(last, files savedFiles, plan filePlan) {
 
 // renewCopy adopts the permissions that an operator has given to the installed files.
 func (n *installer) renewCopy(plan filePlan) {
+	if !plan.whole {
+		return
+	}
 	files, last := n.readCopy(plan), n.copyInScope(plan)
 	same := func(a, b savedFile) bool { return a.Mode == b.Mode && a.UID == b.UID && a.GID == b.GID }
-	if files == nil || !plan.whole {
+	if files == nil {
 		return
 	}
 	if maps.EqualFunc(files, last, same) {

@@ -3,6 +3,7 @@ package filescmd
 import (
 	"cmp"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/feature/delivery/keydir"
 	"github.com/holdfast-db/holdfast/feature/delivery/localstate"
 	"github.com/holdfast-db/holdfast/feature/delivery/loop"
+	"github.com/holdfast-db/holdfast/feature/delivery/origin"
 	"github.com/holdfast-db/holdfast/feature/delivery/source"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 )
@@ -141,6 +143,21 @@ func (s *releasedState) addTo(w *keydir.Writer) {
 	}
 	w.Manifest.NextFiles, w.Manifest.NextFolders = files, folders
 	w.Settle()
+}
+
+// adoptFormerNote moves the permissions of removed entries to the manifest, from the attribute in which 77dac9a3 kept them.
+func adoptFormerNote(w *keydir.Writer) {
+	const attribute = "user.holdfast.former"
+	for line := range strings.Lines(origin.FileNote(w.Dir, attribute)) {
+		var name string
+		var was atomicfile.Permissions
+		if _, err := fmt.Sscanf(line, "%q %o %d %d\n", &name, &was.Mode, &was.UID, &was.GID); err == nil {
+			was.Path, was.Mode = filepath.Join(w.Dir, name), was.Mode&fs.ModePerm // Any user who can write the directory can set the attribute.
+			w.Manifest.Former.Set(name, &was)
+		}
+	}
+	w.Settle()
+	origin.SetFileNote(w.Dir, attribute, "")
 }
 
 // renameReleased lets the loop recognize v if a release has stored it. Those had the digest of a document for a directory too.

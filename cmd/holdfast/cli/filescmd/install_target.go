@@ -48,7 +48,7 @@ func (n *installer) checkStaged(ctx context.Context) error {
 	if !n.hooks.HasCheck() {
 		return nil
 	}
-	if !n.target.directory { // The copy of a directory stays, so that the next version needs only its changes.
+	if !n.target.isDirectory() { // The copy of a directory stays, so that the next version needs only its changes.
 		defer func() { _ = os.RemoveAll(n.stagingDir()) }()
 	}
 	path, _ := filepath.Abs(n.target.path)

@@ -181,7 +181,7 @@ func TestHookFlags_AreRejectedWhereTheyCannotWork(t *testing.T) {
 		"kv pull a/ d --check=":                               "--check is empty",
 		"kv pull a/ d --reload=true --dry-run":                "--dry-run cannot",
 		"kv pull a/ d --reload=true --health-grace=1s":        "only apply to --health",
-		"kv render a/ --state-dir=s":                          "only apply to a hook",
+		"kv render a/ --state-dir=s":                          "only applies to a hook",
 		"kv render a/ --check=true":                           "need a file",
 		"kv render a/ out.yaml":                               "--output",
 		"exec --prefix a/ --health=true --signal=HUP -- true": "needs --restart",

@@ -76,7 +76,7 @@ func (f *fileSync) take(keys source.Snapshot) version {
 		v.indexes[l.prefix] = keys[i].Meta().Index
 	}
 	v.meta.Index = keys.Index()
-	if f.installer != nil && f.target.directory {
+	if f.installer != nil && f.target.isDirectory() {
 		f.installer.renameReleased(f.prefix, keys, v)
 	}
 	return v

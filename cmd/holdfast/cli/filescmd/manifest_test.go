@@ -5,8 +5,10 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
+	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/hooks"
 	"github.com/holdfast-db/holdfast/feature/delivery/localstate"
@@ -108,4 +110,69 @@ func TestKVPull_TakesOverTheVersionsOfTheLastRelease(t *testing.T) {
 	if exists(dir) {
 		t.Error("the state is still next to the directory")
 	}
+}
+
+func TestKVPull_CheckSeesNothingOfAnUndoneVersionInALargeDirectory(t *testing.T) {
+	s, work := clitest.StartSite(t)
+	files := entries{"v": "1"}
+	for i := range 2 * smallDirectory {
+		files[fmt.Sprint("many/", i)] = "x"
+	}
+	files.writeTo(t, work+"/repo")
+	clitest.SucceedLines(t, "kv sync "+work+"/repo app/")
+	index := s.Put("app/v", "1")
+	runUntilCleanup(t, "kv", "pull", "--watch", "app/", work+"/conf",
+		`--check=ls "$HOLDFAST_STAGED" >"$WORK/checked"`, `--reload=! test -e "$WORK/conf/bad"`)
+	s.AwaitReport("app/", index, "")
+	s.AwaitReport("app/", s.Put("app/bad", "1"), "--reload failed")
+	next := client.DeployRequest{Keys: []client.DeployKey{{Key: "bad", Delete: true}, {Key: "v", Value: []byte("2")}}}
+	_, err := s.Client.Deploy(t.Context(), "app/", next)
+	must(t, err)
+	awaitFile(t, work+"/conf/v", "2")
+	wantFile(t, work+"/checked", "many\nv\n")
+}
+
+func TestKVPull_SaysIfItCannotUseTheGivenStateDirectory(t *testing.T) {
+	s, work := clitest.StartSite(t)
+	s.Put("app/v", "1")
+	entries{"file": ""}.writeTo(t, work)
+	clitest.WantLine(t, "kv pull app/ "+work+"/conf --state-dir "+work+"/file", 1, "cannot keep the command's state")
+	clitest.SucceedLines(t, "kv pull app/ "+work+"/conf --state-dir "+work+"/state")
+}
+
+func TestKVPull_WatchDeletesAFileThatAnOperatorHasPulledMeanwhile(t *testing.T) {
+	clitest.NeedExtendedAttributes(t)
+	s, work := clitest.StartSite(t)
+	pull, service := "kv pull app/ "+work+"/conf", " --state-dir "+work+"/state"
+	clitest.SucceedLines(t, "kv put app/old 1", "kv put app/v 1", pull+service, "kv put app/old 2", pull, "kv delete app/old")
+	index := s.Put("app/v", "3")
+	runUntilCleanup(t, strings.Fields(pull+service+" --watch")...)
+	s.AwaitReport("app/", index, "")
+	wantEntries(t, work+"/conf", entries{"v": "3"})
+}
+
+func TestKVPull_SingleRunDeletesOnlyItsFilesThatAreInTheWay(t *testing.T) {
+	_, work := clitest.StartSite(t)
+	pull := "kv pull app/ " + work + "/conf"
+	clitest.SucceedLines(t, "kv put app/f 1", "kv put app/d/e/x 1", "kv put app/old 1", pull,
+		"kv delete app/f", "kv delete app/d/e/x", "kv delete app/old", "kv put app/f/x 2", "kv put app/d 2", pull)
+	wantEntries(t, work+"/conf", entries{"f/": "", "f/x": "2", "d": "2", "old": "1"})
+	entries{"local": "mine"}.writeTo(t, work+"/conf")
+	clitest.SucceedLines(t, "kv put app/local/x 3")
+	clitest.WantLine(t, pull, 1, "could not be updated")
+	wantFile(t, work+"/conf/local", "mine")
+}
+
+func TestKVPull_LeavesTheStateOfAnotherUserWithForce(t *testing.T) {
+	clitest.NeedExtendedAttributes(t)
+	if os.Geteuid() != 0 {
+		t.Skip("only root can give a directory to another user")
+	}
+	s, work := clitest.StartSite(t)
+	s.Put("app/v", "1")
+	clitest.Succeed(t, pullWithHooks(work, "--state-dir="+work+"/other")...)
+	must(t, os.Chown(localstate.Dir(work+"/other", realPath(work+"/conf")+"\x00app/"), 1, 1))
+	clitest.Run(t, "", pullWithHooks(work)...).WantResult(t, 1, "add --force once")
+	clitest.Succeed(t, pullWithHooks(work, "--force")...)
+	clitest.Succeed(t, pullWithHooks(work)...)
 }

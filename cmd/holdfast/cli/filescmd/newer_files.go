@@ -48,7 +48,7 @@ func (f *fileSync) protectNewerFiles(v version, confirm func(context.Context) er
 	for _, c := range f.target.changes() {
 		name, _ := filepath.Rel(f.target.path, c.path)
 		folder, _ := filepath.Split(name)
-		switch pulledLater := f.target.directory && hasLaterPull(filepath.Dir(c.path), f.prefix+folder, v.meta); {
+		switch pulledLater := f.target.isDirectory() && hasLaterPull(filepath.Dir(c.path), f.prefix+folder, v.meta); {
 		case c.missing && pulledLater: // a later revision may have deleted its key
 			newer = append(newer, c.path+" (missing)")
 		case !c.missing && (behind || pulledLater):

@@ -95,7 +95,6 @@ key does not replace a local file. Other files are deleted only with --prune.
 			return p.run(cmd, []string{p.prefix}, followTarget{
 				path:        p.writer.Dir,
 				complete:    p.writer.Prune,
-				directory:   true,
 				writer:      &p.writer,
 				open:        p.open,
 				populated:   p.isPopulated,
@@ -152,11 +151,17 @@ func parseFileMode(text string) (fs.FileMode, error) {
 }
 
 // open implements followTarget.open.
-func (p *puller) open(parents []string, identity string) (closeState func()) {
+func (p *puller) open(parents []string, identity string) (closeState func(), err error) {
 	if !p.dryRun {
-		p.openManifest(parents, identity)
+		err = p.openManifest(parents, identity)
 	}
-	return p.writer.Store.Close
+	if err != nil && p.hooks.StateDir == "" { // A host may have no place for any state.
+		if p.watch {
+			p.writer.Warn(err.Error())
+		}
+		err = nil
+	}
+	return p.writer.Store.Close, err
 }
 
 // prepare implements followTarget.prepare.

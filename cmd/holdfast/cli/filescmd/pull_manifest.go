@@ -1,6 +1,7 @@
 package filescmd
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -17,7 +18,6 @@ import (
 	"github.com/holdfast-db/holdfast/feature/delivery/keydir"
 	"github.com/holdfast-db/holdfast/feature/delivery/localstate"
 	"github.com/holdfast-db/holdfast/feature/delivery/origin"
-	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
@@ -26,7 +26,7 @@ const manifestFile, targetFile = "manifest", "target"
 
 // openManifest reads the manifest from the first of the parents that has it, or starts one. If it cannot be saved, as
 // while another pull of the directory is running, the notes on the files take its place at the next start.
-func (p *puller) openManifest(parents []string, identity string) {
+func (p *puller) openManifest(parents []string, identity string) (failure error) {
 	w := &p.writer
 	dirs := make([]string, len(parents))
 	for i, parent := range parents {
@@ -36,17 +36,18 @@ func (p *puller) openManifest(parents []string, identity string) {
 	for _, dir := range dirs[max(existing, 0):] {
 		store, err := localstate.Open(filepath.Join(dir, manifestFile), &w.Manifest)
 		if err == nil || errors.Is(err, localstate.ErrInUse) {
-			w.Store = store
+			w.Store, failure = store, nil
 			break
 		}
-		w.Manifest = keydir.Manifest{}
+		w.Manifest, failure = keydir.Manifest{}, cmp.Or(failure, err)
 	}
 	if w.Store != nil && existing < 0 {
 		removeOrphanedManifests(filepath.Dir(w.Store.Dir()))
 		_ = os.WriteFile(filepath.Join(w.Store.Dir(), targetFile), []byte(realPath(w.Dir)), 0o600) // Without it, the manifest stays.
-		p.adoptFormerNote()
+		adoptFormerNote(w)
 	}
 	w.Settle()
+	return failure
 }
 
 func exists(path string) bool {
@@ -73,18 +74,6 @@ func removeOrphanedManifests(parent string) {
 	}
 }
 
-// adoptFormerNote takes over the permissions of removed entries from the attribute in which 77dac9a3 kept them.
-func (p *puller) adoptFormerNote() {
-	for line := range strings.Lines(origin.FileNote(p.writer.Dir, "user.holdfast.former")) {
-		var name string
-		var was atomicfile.Permissions
-		if _, err := fmt.Sscanf(line, "%q %o %d %d\n", &name, &was.Mode, &was.UID, &was.GID); err == nil {
-			was.Path, was.Mode = p.path(name), was.Mode&fs.ModePerm // Any user who can write the directory can set the attribute.
-			p.writer.Manifest.Former.Set(name, &was)
-		}
-	}
-}
-
 // sourceID returns the value of keydir.Manifest.Source for an origin.
 func sourceID(o origin.Record) string { return fmt.Sprintf("%s %q %q", o.Cluster, o.Root, o.Site) }
 
@@ -107,7 +96,7 @@ func (p *puller) takeOver(cmd *cobra.Command) {
 		case w.Wants(name) || w.Filter.Skips(name) || claim.Borrowed:
 		case !sameSource || (now.Partial && !p.isDeleted(cmd, name)):
 			w.Manifest.Files.Delete(name)
-		case exists(p.path(name)):
+		case exists(p.path(name)) && !w.NeedsPlaceOf(name):
 			left = append(left, name)
 		}
 	}
@@ -118,7 +107,8 @@ func (p *puller) takeOver(cmd *cobra.Command) {
 	}
 }
 
-// adoptNotedFiles adds the files to the manifest whose notes show that they come from the source.
+// adoptNotedFiles adds the files to the manifest whose notes show that they come from the source, such as
+// those that an operator has pulled with another state.
 func (p *puller) adoptNotedFiles(source origin.Record) {
 	w := &p.writer
 	r, err := w.Trial(false)
@@ -129,10 +119,9 @@ func (p *puller) adoptNotedFiles(source origin.Record) {
 		return // The write fails in the same way.
 	}
 	for _, name := range slices.Concat(r.Updated, r.Deleted) {
-		_, claimed := w.Manifest.Files.Entries[name]
 		note := origin.KeyNoteAt(p.path(name))
 		ofSource := note.Cluster == source.Cluster && note.Prefix == source.Prefix && note.Name == name
-		if !claimed && ofSource && p.isPulled(name) {
+		if !w.Manifest.Files.Entries[name].Borrowed && ofSource && p.isPulled(name) {
 			w.Adopt(name, sha256.Sum256(origin.RegularContents(p.path(name))))
 		}
 	}

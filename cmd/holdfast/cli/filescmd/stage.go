@@ -88,6 +88,7 @@ func (p *puller) shortfall(r *keydir.Result) error {
 
 // restored implements followTarget.restored.
 func (p *puller) restored(files savedFiles) {
+	p.previewed = nil // The staged copy still has the undone version.
 	o := origin.At(p.writer.Dir)
 	o.Prefix = p.prefix
 	for name, file := range files {

@@ -73,8 +73,10 @@ func (h *Hooks) Validate(cmd *cobra.Command, hasState bool) error {
 	switch {
 	case !h.HasHealth() && (given("health-grace") || given("health-interval") || given("revert-within")):
 		return problem.New("add --health, or remove the flag", "--health-grace, --health-interval and --revert-within only apply to --health")
-	case !h.Any() && (given("hook-timeout") || (given("state-dir") && !hasState)):
-		return problem.New("add one, or remove the flag", "--hook-timeout and --state-dir only apply to a hook such as --health")
+	case !h.Any() && given("hook-timeout"):
+		return problem.New("add one, or remove the flag", "--hook-timeout only applies to a hook such as --health")
+	case !h.Any() && given("state-dir") && !hasState:
+		return problem.New("add one, or remove the flag", "--state-dir only applies to a hook such as --health")
 	case min(h.grace, h.revertWithin) < 0:
 		return problem.New("use a duration such as 5s", "--health-grace and --revert-within must not be negative")
 	case h.timeout <= 0:
