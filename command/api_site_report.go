@@ -57,6 +57,8 @@ type SiteReport struct {
 	Age time.Duration
 	// Known is the time since the leader first heard from this sender. It is set only on the leader.
 	Known time.Duration `json:"-"`
+	// Partial is set if the sender's token may not read all keys under Prefix. It is set only on the leader.
+	Partial bool `json:"-"`
 	// Recurring is set if a program without a TTL has reported more than once, and is expected to do so again.
 	Recurring bool `json:",omitempty"`
 	// FailedIndex and Failure are the index and the reason of the program's latest failure, if any. They

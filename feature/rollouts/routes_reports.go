@@ -40,9 +40,10 @@ func (a api) putReport(x *http.Exchange) error {
 		return err
 	}
 	if who := x.Identity(); who != nil {
-		if err := x.NeedTree(acl.Read, acl.Key, e.Prefix); err != nil {
+		if err := x.Need(acl.Read, acl.Key, e.Prefix); err != nil {
 			return err
 		}
+		e.Partial = !x.MayReadTree(prefix)
 		// The tokens of a team share their reports, so that a new token continues those of the old one.
 		e.Owner = "root " + x.Root()
 		if who.Root == "" || who.PerSite {

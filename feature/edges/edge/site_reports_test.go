@@ -122,8 +122,9 @@ func TestReports_KeepTeamsApart(t *testing.T) {
 			_, err = n1.KV().Report(w.Ctx, prefix, applied)
 			w.Must(err)
 		}
-		if _, err := partial.Report(w.Ctx, "team/app/", applied); !errors.Is(err, command.ErrForbidden) {
-			w.Errorf("a token that may not read all keys got %v", err)
+		inner := tokenWith("inner", "", `key_prefix "team/app/x/" { policy = "read" }`)
+		if _, err := inner.Report(w.Ctx, "team/app/", applied); !errors.Is(err, command.ErrForbidden) {
+			w.Errorf("a token that may not read the prefix got %v", err)
 		}
 		if all, err := partial.Reports(w.Ctx, ""); len(all) != 1 || all[0].Prefix != "other/" {
 			w.Errorf("that token sees %v, %v", all, err)

@@ -104,7 +104,7 @@ const (
 func (d *round) findKeyless(r *record) keyless {
 	rank := d.rank(r)
 	for _, site := range d.unwritten(r) {
-		if rank(site) == rankHealthy && d.isEmpty(r.prefix(site)) && !slices.ContainsFunc(d.reports(site), isFailing) {
+		if rank(site) == rankHealthy && d.isEmpty(r.prefix(site)) && !slices.ContainsFunc(d.reportsFor(r, site), isFailing) {
 			return runsWithoutKeys
 		}
 	}

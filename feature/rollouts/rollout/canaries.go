@@ -30,7 +30,7 @@ func (d *round) rank(r *record) func(site string) int {
 			return rankFailing
 		case slices.ContainsFunc(d.healthReports(r, site), func(rep command.SiteReport) bool { return rep.State == command.SiteApplied }):
 			return rankHealthy
-		case slices.ContainsFunc(d.reports(site), func(rep command.SiteReport) bool {
+		case slices.ContainsFunc(d.reportsFor(r, site), func(rep command.SiteReport) bool {
 			return rep.State == command.SiteFailed && overlap(rep.Prefix, r.prefix(site))
 		}):
 			return rankWaiting

@@ -34,7 +34,7 @@ func (d *round) currentHealth(r *record) (failing sample, healthy int, _ error) 
 	for _, site := range slices.Sorted(maps.Keys(r.sites)) {
 		var failed, applied bool
 		var since uint64 // the highest index of a failure
-		rec, reports := r.sites[site], d.reports(site)
+		rec, reports := r.sites[site], d.reportsFor(r, site)
 		for _, rep := range reports {
 			if overlap(rep.Prefix, r.prefix(site)) && rep.Index >= rec.Index && !rec.alreadyFailing(rep, reports) {
 				applied = applied || rep.State == command.SiteApplied

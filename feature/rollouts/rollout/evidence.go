@@ -116,7 +116,7 @@ func (s *state) findChanged(r *record, site string, matches func(name string) bo
 
 // untestedKey returns the name of a changed key on which no program at a written site reports a success, or "".
 func (d *round) untestedKey(r *record, site string) (string, error) {
-	reports, target := d.reports(site), r.prefix(site)
+	reports, target := d.reportsFor(r, site), r.prefix(site)
 	untested := func(name string) bool {
 		return !slices.ContainsFunc(reports, func(rep command.SiteReport) bool {
 			return rep.State == command.SiteApplied && strings.HasPrefix(target+name, rep.Prefix)
@@ -224,7 +224,7 @@ func (d *round) assess(r *record, site string) (v verdict, err error) {
 
 // hasApplied reports whether the last report of a program at a written site was a success with r's version.
 func (d *round) hasApplied(r *record, site string) bool {
-	return slices.ContainsFunc(d.reports(site), func(rep command.SiteReport) bool {
+	return slices.ContainsFunc(d.reportsFor(r, site), func(rep command.SiteReport) bool {
 		return overlap(rep.Prefix, r.prefix(site)) && rep.Index >= r.sites[site].Index && !isFailing(rep)
 	})
 }

@@ -128,6 +128,9 @@ func (s *state) versionBefore(site string, rec siteRecord) (version, error) {
 func (s *state) findBundle(r *record, site, hash string) (string, error) {
 	writers, err := s.writers(r, site, s.rollouts)
 	for _, o := range slices.Backward(writers) {
+		if !IsLayered(o.RolloutSpec) {
+			continue
+		}
 		if err := s.loadSites(o); err != nil {
 			return "", err
 		}

@@ -92,12 +92,16 @@ func (s *state) authorize(r *record, q Request) error {
 	return nil
 }
 
-// reportsFor returns a site's reports as r may quote them. A program's text may contain any value that it has
+// reportsFor returns a site's reports as r may use and quote them. A program's text may contain any value that it has
 // read, so a limited rollout quotes only the programs that read within its target.
 func (d *round) reportsFor(r *record, site string) []command.SiteReport {
-	if r.Writable == nil {
-		return d.reports(site)
-	}
 	target := r.prefix(site)
-	return sitereport.Withhold(d.reports(site), func(prefix string) bool { return strings.HasPrefix(prefix, target) })
+	within := func(prefix string) bool { return strings.HasPrefix(prefix, target) }
+	reports := slices.DeleteFunc(slices.Clone(d.reports(site)), func(rep command.SiteReport) bool {
+		return rep.Partial && !within(rep.Prefix) // The whole target may be hidden from that program.
+	})
+	if r.Writable == nil {
+		return reports
+	}
+	return sitereport.Withhold(reports, within)
 }

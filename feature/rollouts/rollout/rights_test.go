@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/acl"
@@ -121,5 +122,22 @@ func TestLimitedRollout_LeavesNewSitesBeyondItsRightsToTheEarlierOne(t *testing.
 		f.label("s3", "main")
 		f.apply()
 		f.wantKeys("s1/a=2 s2/a=2 s3/a=1")
+	})
+}
+
+func TestEngine_CountsAPartialReportOnlyWithinTheTarget(t *testing.T) {
+	withFleet(t, 2, func(f *fleet) {
+		failPartly := func(prefix string) {
+			rep := f.applied(prefix)
+			rep.Partial, rep.FailedIndex, rep.Failure = true, rep.Index, "broken"
+			f.report("s1", f.applied("shops/s1/"), rep)
+			time.Sleep(time.Second)
+		}
+		f.apply("s1", "s2")
+		f.start(spec("r", "1"))
+		failPartly("shops/")
+		f.wantState("r", command.RolloutRunning, "")
+		failPartly("shops/s1/")
+		f.wantState("r", command.RolloutRolledBack, "s1")
 	})
 }

@@ -41,7 +41,8 @@ type Entry struct {
 	command.Report
 	// Revision is the revision that the node had when it checked Index.
 	Revision uint64
-	// Age, Recurring, FailedIndex and Failure are as in command.SiteReport, at the time of the message.
+	// The remaining fields are as in command.SiteReport, at the time of the message.
+	Partial     bool          `json:",omitempty"`
 	Age         time.Duration `json:",omitempty"`
 	Recurring   bool          `json:",omitempty"`
 	FailedIndex uint64        `json:",omitempty"`

@@ -214,6 +214,7 @@ func (t *Table) Of(site string, h History) []command.SiteReport {
 			Report:    r.Report,
 			Age:       now - r.heard,
 			Known:     now - r.first,
+			Partial:   r.Partial,
 			Recurring: r.Recurring,
 		}
 		// Before a restore or a recovery from a rollback, the same index may have meant other values.
