@@ -47,7 +47,10 @@ var everyCommand = []Command{
 		Planned: 9, Record: "r", Keys: Txn{Ops: []TxnOp{{Verb: VerbSet, Key: "a", Value: []byte("v")}}},
 		Settings: SettingsChange{Changes: []SettingChange{{Name: "s", Value: []byte("{}")}}},
 	},
-	&Deploy{Prefix: "a/", If: &PrefixCondition{Revision: 1, Patterns: []string{"*.beat"}}, Keys: Txn{Ops: []TxnOp{{Verb: VerbDelete, Key: "a/b"}}}},
+	&Deploy{
+		Prefix: "a/", Keys: Txn{Ops: []TxnOp{{Verb: VerbDelete, Key: "a/b", Value: []byte{}}}},
+		If: &PrefixCondition{Revision: 1, Patterns: []string{"*.beat"}},
+	},
 	&Deploy{
 		Prefix: "a/", Keys: Txn{Ops: []TxnOp{{Verb: VerbSet, Key: "a/b", Value: []byte("v")}, {Verb: VerbDelete, Key: "a/c", Value: []byte{}}}},
 		If: &PrefixCondition{Revision: 9, Ignore: []string{"b/", "c/", "/"}, Count: 3, Counted: true},

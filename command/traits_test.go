@@ -50,8 +50,8 @@ var notKeys = []string{
 	"MemberRemove.ID", "Once.Key", "Put.Session", "Lock.Session", "Lock.Create", "Unlock.Session", "Withdraw.Session", "TxnOp.Session", "Stage.ID", "Restore.ID",
 	"SettingPut.Name", "SettingChange.Name", "SessionCreate.Session", "SessionDestroy.ID", "SessionDeadline.ID",
 	"RolloutStep.Record", "RemoteCopy.Mirror", "Mirror.ID", "Mirror.Owner", "Mirror.OwnerCluster",
-	"QuotaSet.Prefix",                        // the command changes a setting, and no key
-	"Scope.Except", "PrefixCondition.Ignore", // relative to the prefix
+	"QuotaSet.Prefix",                                                    // the command changes a setting, and no key
+	"Scope.Except", "PrefixCondition.Ignore", "PrefixCondition.Patterns", // relative to the prefix
 }
 
 // keyFields returns the values of all string fields in v, except those in notKeys.
