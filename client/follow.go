@@ -52,7 +52,8 @@ func (l *Listing) Confirm(ctx context.Context) error {
 // failure or a change of rights, if history lacks the changes or has more of them than there are keys,
 // and each time if it has an option such as [Held] or [Limit].
 //
-// A renewal is no change, so Record.Expires can take 15 seconds to show it, and 10 ms for each key with a TTL if that is longer.
+// Renewing a key's TTL does not count as a change. Record.Expires shows a renewal within 15 seconds, or within 10 ms
+// for each key with a TTL if there are more than 1,500 of those.
 //
 // Follow leaves a node that is cut off if another server is fresher, and otherwise uses that node's
 // replica, unless [Consistent] or [MaxStale] forbids it. Config.OnHealth reports this. A listing is

@@ -22,8 +22,10 @@ type prefixReplica struct {
 	// freshAsOf is a time before which all acknowledged writes are included, or zero if no such time is known.
 	freshAsOf time.Time
 	log       keyLog
-	// listed is the Meta of the listing, with the Index of the latest change. last is that of the latest response.
-	listed, last Meta
+	// listed is the Meta of the initial listing, except that its Index advances with each change.
+	listed Meta
+	// last is the Meta of the latest response.
+	last Meta
 }
 
 // clone returns an independent copy of r. Like a write, it must not run at the same time as another use of r.

@@ -32,15 +32,20 @@ type replicaSource struct {
 	whole bool
 }
 
+// selected is the ReadOption that adds the selection.
+func (s replicaSource) selected(o *readOptions) {
+	o.query = sortedQuery(string(o.query.and(s.selection)))
+}
+
 // firstKey is the ReadOption for the shortest listing that has the Meta of the whole one.
 func (s replicaSource) firstKey(o *readOptions) {
-	o.query = sortedQuery(string(o.query.and(s.selection)))
+	s.selected(o)
 	o.query.Set("limit", "1")
 }
 
 // list returns a new replica.
 func (s replicaSource) list(ctx context.Context, opts ...ReadOption) (*prefixReplica, error) {
-	opts = append(slices.Clip(opts), asTracker, func(o *readOptions) { o.query = sortedQuery(string(o.query.and(s.selection))) })
+	opts = append(slices.Clip(opts), asTracker, s.selected)
 	sent := time.Now()
 	records, m, err := s.c.List(ctx, s.prefix, opts...)
 	switch {
@@ -150,8 +155,8 @@ func expiringKeys(changes []Change) (keys []string) {
 // maxTxnOps is the largest number of operations in a transaction.
 const maxTxnOps = 128
 
-// readExpiry updates the field Expires of the keys, as far as it can. Only a key's current record has that field, and
-// not at an edge. It reports whether the node is one that lacks it.
+// readExpiry reads the keys again to update their field Expires, which a list of changes lacks. It ignores failures.
+// It returns true if the node does not know when keys expire, as an edge does not.
 func (r *prefixReplica) readExpiry(ctx context.Context, keys []string) (unavailable bool) {
 	for keys := range slices.Chunk(keys, maxTxnOps) {
 		var ops []TxnOp

@@ -178,7 +178,7 @@ func checkSpelling(method, name string, allowed Params) error {
 	if p, ok := otherRangeNames[name]; ok && allowed&paramsOfRange == paramsOfRange {
 		return BadRequest("Invalid parameter " + name + ": a listing takes after, before, reverse and limit").Advise("use " + paramNames[p])
 	}
-	if name == "rate" {
+	if name == "rate" { // It belongs in paramsUnimplemented, but Params has no bit left for it.
 		return BadRequest(`Unsupported parameter "rate": no endpoint implements it`).Advise("remove it")
 	}
 	options, letters := allowed&(paramsAlwaysChecked|paramsCheckedOnReads|paramsCheckedOnWrites), strings.ToLower(wordSeparators.Replace(name))

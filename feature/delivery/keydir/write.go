@@ -98,7 +98,7 @@ func (w *Writer) Write() (*Result, error) {
 // Plan returns what Write would do.
 func (w *Writer) Plan() (*Result, error) { return w.newPass(true).run() }
 
-// Trial returns what a Write that examines all files would do if Protect allowed it, with the given value of Prune.
+// Trial is like Plan, but examines all files, does not call Protect, and uses the argument instead of Prune.
 func (w *Writer) Trial(prune bool) (*Result, error) {
 	w.init()
 	trial := *w

@@ -49,8 +49,10 @@ func Dir(parent, identity string) string {
 type Store struct {
 	path string
 	lock *os.File
-	// size is the length of the valid part of the file, and whole that of its first value. See Update.
-	size, whole int64
+	// size is the length of the file without a torn update, or 0 if the next Update must replace the file.
+	size int64
+	// whole is the length of the value with which the file begins.
+	whole int64
 }
 
 // Open locks the directory of the file at path, and reads the last saved value, if any, into v.

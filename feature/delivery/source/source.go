@@ -122,7 +122,7 @@ func (s *Source) Next(ctx context.Context) (Snapshot, error) {
 		return s.Confirm(ctx)
 	}
 	aligned, err := s.align(ctx, views, views.Index())
-	if err != nil && s.last == nil { // A node that is cut off may be the only one that serves a prefix.
+	if err != nil && s.last == nil { // A cut-off node may be unable to advance a prefix, so start at the oldest revision.
 		oldest := views.Index()
 		for _, view := range views {
 			oldest = min(oldest, view.Revision())

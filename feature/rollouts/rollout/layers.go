@@ -213,8 +213,8 @@ func (s *state) checkBundled(r *record, site string) error {
 	if err != nil || b[site] != nil {
 		return err
 	}
-	for i, source := range r.Sources() {
-		if prefix := r.sources(site)[i]; prefix != source {
+	for _, source := range r.Sources() {
+		if prefix := siterules.ExpandSite(source, site); prefix != source {
 			if keys, _, err := s.view.TreeSize(prefix); err != nil {
 				return err
 			} else if keys > 0 {

@@ -168,7 +168,8 @@ func (f *followFlags) run(cmd *cobra.Command, prefixes []string, target followTa
 
 	r.confirmer = hooks.Confirmer{Required: f.hooks.Any()}
 	if target.open != nil {
-		closeState, err := target.open(r.locator().parents(), r.locator().identity)
+		locator := r.locator()
+		closeState, err := target.open(locator.parents(), locator.identity)
 		if err != nil {
 			return err
 		}

@@ -95,7 +95,7 @@ func (n *installer) migrate(dir string) (err error) {
 func (n *installer) convert(old releasedState) (err error) {
 	converted := func(files savedFiles) savedFiles {
 		for name, file := range files {
-			if file.Exists && !file.Mode.IsDir() {
+			if file.hasValue() {
 				err = cmp.Or(err, file.setContents(file.Contents, n.contents))
 			}
 			files[name] = file
@@ -160,7 +160,8 @@ func adoptFormerNote(w *keydir.Writer) {
 	origin.SetFileNote(w.Dir, attribute, "")
 }
 
-// renameReleased lets the loop recognize v if a release has stored it. Those had the digest of a document for a directory too.
+// renameReleased lets the loop recognize v in a migrated state. Up to 77dac9a3, the digest of a directory was computed as
+// that of a rendered document still is.
 func (n *installer) renameReleased(prefix string, keys source.Snapshot, v version) {
 	n.Lock()
 	defer n.Unlock()

@@ -20,10 +20,11 @@ const maxUndoes = 32
 
 // installState is saved before each step, so that a command that was killed can continue without the cluster.
 type installState struct {
-	// History is the loop's state as of the last save. The saved number of a version is that of the layer of Undoes that
-	// holds the files which its successor has replaced. It is 0 while there is no successor.
+	// History is the loop's state as of the last save. The field Saved of each version is a key of Undoes, or 0 if no
+	// later version has replaced it.
 	History loop.State[int]
-	// Undoes holds those layers. A version comes back with its own layer over all that have higher numbers.
+	// Undoes holds a numbered layer for each update, with the files that the update has replaced. To restore a version,
+	// the layers are applied from the newest down to that version's own.
 	Undoes map[int]undoLayer
 	// Undo holds the files that undo an unfinished write.
 	Undo savedFiles

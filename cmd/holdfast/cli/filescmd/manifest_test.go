@@ -166,7 +166,7 @@ func TestKVPull_SingleRunDeletesOnlyItsFilesThatAreInTheWay(t *testing.T) {
 func TestKVPull_LeavesTheStateOfAnotherUserWithForce(t *testing.T) {
 	clitest.NeedExtendedAttributes(t)
 	if os.Geteuid() != 0 {
-		t.Skip("only root can give a directory to another user")
+		t.Skip("this test runs only as root, which can give a directory to another user")
 	}
 	s, work := clitest.StartSite(t)
 	s.Put("app/v", "1")

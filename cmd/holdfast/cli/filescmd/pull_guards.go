@@ -32,7 +32,7 @@ func (p *puller) wasPulled(ctx context.Context, name string, current []byte) (pu
 	return pulled, pulled || p.past.complete || origin.At(p.writer.Dir).Revision != 0
 }
 
-// trial returns what the first write would do, which several guards examine. It looks at the directory once for each version.
+// trial returns a dry run of the first write. Several guards need it, so it is computed only once for each version.
 func (p *puller) trial() (*keydir.Result, error) {
 	if p.tried == nil {
 		p.tried = sync.OnceValues(func() (*keydir.Result, error) { return p.writer.Trial(p.writer.Prune) })

@@ -31,7 +31,8 @@ func LayerDigest(records iter.Seq[command.Record]) string {
 // RollbackSearch looks for the rollbacks of rollouts, and reads each change only once. The zero value is ready for use.
 type RollbackSearch struct {
 	searched loop.Indexes
-	// written holds the first write of each rollout, by prefix and ID. One that is not found counts as older than all versions.
+	// written holds the revision of each rollout's first write, by prefix and rollout ID. A rollout without an entry
+	// is taken to have written before all saved versions.
 	written map[[2]string]uint64
 }
 
