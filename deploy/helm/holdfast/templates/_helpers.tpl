@@ -37,11 +37,14 @@
 {{- if and (include "holdfast.tlsOnly" .) (get .Values.settings "client-ca") }}true{{ end -}}
 {{- end -}}
 
-{{/* Not empty if the pods run with ACLs. Only the values turn them on or off in a running release. */}}
+{{/*
+Not empty if the pods run with ACLs. Only the values turn them on or off in a running release. A dry run without a
+server sees no running release, and shows what a new one would get.
+*/}}
 {{- define "holdfast.acl" -}}
 {{- if not (kindIs "invalid" .Values.settings.acl) -}}
 {{- if eq (toString .Values.settings.acl) "true" }}true{{ end -}}
-{{- else if .Release.IsUpgrade -}}
+{{- else if and .Release.IsUpgrade (include "holdfast.runningSettings" .) -}}
 {{- if eq (toString (include "holdfast.runningSettings" . | fromJson).acl) "true" }}true{{ end -}}
 {{- else if not (include "holdfast.insecure" .) -}}
 true

@@ -25,7 +25,7 @@ A forbidden lookup is fatal, so an ordinary upgrade gets only the objects that H
 {{/* The settings file of the running release, as JSON. */}}
 {{- define "holdfast.runningSettings" -}}
 {{- $name := include "holdfast.name" . -}}
-{{- dig "data" "holdfast.json" "{}" (lookup "v1" "ConfigMap" $.Release.Namespace $name) -}}
+{{- dig "data" "holdfast.json" "" (lookup "v1" "ConfigMap" $.Release.Namespace $name) -}}
 {{- end -}}
 
 {{/*
