@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/ginmode"
 )
 
 // version is the version of every kind of build. The Makefile reads it from this line, and
@@ -19,6 +20,7 @@ var version = "1.0.0"
 var commit string
 
 func main() {
+	ginmode.Restore()
 	cliutil.Version, cliutil.Commit = version, commit
 	os.Exit(cli.Main())
 }
