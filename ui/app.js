@@ -11,7 +11,7 @@ import { $, fill, h, render } from "./kit/dom.js";
 import { moment, name, number, parentOf, plural, span } from "./kit/format.js";
 import { problems, tones, watchHealth } from "./kit/health.js";
 import { listKeys, onKey } from "./kit/keyboard.js";
-import { button, failure, notice } from "./kit/parts.js";
+import { askToLogIn, button, failure, notice } from "./kit/parts.js";
 import { current, draft, go, link } from "./kit/route.js";
 import { identify, isOld, keepPulsing, on, pulse, refreshLimits, state } from "./kit/state.js";
 import showFolder from "./views/folder.js";
@@ -77,7 +77,8 @@ async function open() {
   document.querySelectorAll("dialog").forEach((box) => box.close());
   const { signal } = opened.life;
   const [trouble, root] = [h("div.trouble", { role: "alert" }), h("div.view")];
-  const tell = (error) => render(trouble, error && failure(error));
+  const needsLogin = (error) => error.status === 403 && state.guarded && !state.user;
+  const tell = (error) => render(trouble, error && (needsLogin(error) ? askToLogIn() : failure(error)));
   if (!document.activeElement.closest("#tree")) $("main").focus();
   fill($("main"), trouble, root);
   try {

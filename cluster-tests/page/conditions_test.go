@@ -3,6 +3,8 @@ package page
 import (
 	"fmt"
 	"strings"
+
+	"github.com/chromedp/chromedp"
 )
 
 func listedConditions(c cluster) {
@@ -20,6 +22,7 @@ func listedConditions(c cluster) {
 		p.opens(link).sees("cluster: its summary", "1,000 more problems", "View cluster status").finds(`document.querySelector("footer .dot.bad")`)
 	}
 	p.opens("locks/").seesCondition("locks_paused", "cluster").misses("far-0")
+	p.do(chromedp.EmulateViewport(375, 740)).opens("sites/").sees("its summary", "1,000 more problems").misses("far-0")
 
 	c.readerWith(route, `{"Conditions":[],"Partial":true}`).opens("sites/").sees("may be incomplete").misses("healthy")
 	c.readerWith(route, "not JSON").opens("sites/").sees("health is unknown").misses("healthy", "no problems")

@@ -212,7 +212,8 @@ func rights(c cluster) {
 	p.opens("key/team/shared").sees("Download").misses("Edit value")
 	p.opens("jobs/").sees("no permission to view jobs")
 	p.opens("sites/").sees("5 nodes at 3 sites").misses("Remove", "Pause")
-	p.opens("key/team/own/k").sees("ours").clicks("Team", "Log out").sees("Permission denied").misses("ours")
+	p.opens("key/team/own/k").sees("ours").clicks("Team", "Log out").sees("requires an ACL token").misses("ours")
+	p.opens("sites/").sees("requires an ACL token").misses("Permission denied")
 }
 
 func locks(c cluster) {
