@@ -30,15 +30,37 @@ func (e *SyntaxError) Error() string {
 // version12 matches the directive %YAML 1.2 before a document. The yaml package accepts only 1.1 there.
 var version12 = regexp.MustCompile(`((?:\A\x{feff}?|\n\.\.\.\s)(?:\s|[#%].*\n)*%YAML[ \t]+1\.)2\b`)
 
+// bareDash matches the dash in a list such as [tar, -cf, -, /srv]. Most parsers take it for text, but the yaml package
+// only does so if another character follows. Documents adds dashGuard, which is for private use, and removes it again.
+var bareDash = regexp.MustCompile(`([\s,[{]-)([,\]}])`)
+
+const dashGuard = "\U0010FFFD"
+
+// unguard removes dashGuard from n and the nodes below it.
+func unguard(n *yaml.Node) {
+	n.Value = strings.ReplaceAll(n.Value, dashGuard, "")
+	for _, child := range n.Content {
+		unguard(child)
+	}
+}
+
 // Documents yields the documents of a stream, up to the first error.
 func Documents(text []byte) iter.Seq2[*yaml.Node, *SyntaxError] {
 	if bytes.Contains(text, []byte("%YAML")) {
 		text = version12.ReplaceAll(text, []byte("${1}1"))
 	}
+	guarded := bareDash.Match(text) && !bytes.Contains(text, []byte(dashGuard))
+	for i := 0; guarded && i < 2; i++ { // In [-,-] the matches overlap.
+		text = bareDash.ReplaceAll(text, []byte("${1}"+dashGuard+"${2}"))
+	}
 	return func(yield func(*yaml.Node, *SyntaxError) bool) {
 		for decoder := yaml.NewDecoder(bytes.NewReader(text)); ; {
 			var document yaml.Node
-			switch err := decoder.Decode(&document); {
+			err := decoder.Decode(&document)
+			if guarded {
+				unguard(&document)
+			}
+			switch {
 			case errors.Is(err, io.EOF):
 				return
 			case err != nil:
