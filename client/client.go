@@ -151,6 +151,8 @@ type Client struct {
 	sessionIDs command.SessionIDs
 	// abandoning has as its keys a context for each lock that is being given up in the background, which ends afterwards.
 	abandoning sync.Map
+	// endingSessions maps each lock whose session could not be destroyed yet to the function that stops the attempts.
+	endingSessions sync.Map
 	// shared holds the multiplexed connections. It is nil if Config.HTTP is set.
 	shared *sharedConns
 }
@@ -233,6 +235,9 @@ func (c *Client) Addresses() []string { return addresses(c.seeds) }
 func (c *Client) Close() {
 	for ctx := range c.abandoning.Range {
 		<-ctx.(context.Context).Done()
+	}
+	for _, cancel := range c.endingSessions.Range {
+		cancel.(context.CancelFunc)()
 	}
 	for _, e := range c.endpoints.Range {
 		e.(*endpoint).close()

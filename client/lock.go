@@ -314,10 +314,28 @@ func (l *Lock) stop() {
 }
 
 // abandon stops renewing and destroys the session of a lock that could not be acquired. If the
-// session's turn has just come, the lock passes to the next waiter without a lock delay.
+// session's turn has just come, the lock passes to the next waiter without a lock delay. After a temporary
+// failure, it keeps trying in the background, until the session has expired or the client is closed.
 func (l *Lock) abandon() error {
 	l.stop()
-	ctx, cancel := context.WithTimeout(context.Background(), l.c.timeout)
+	err := l.endSession(context.Background())
+	if isTemporary(err) {
+		ctx, cancel := context.WithTimeout(context.Background(), 2*l.ttl)
+		l.c.endingSessions.Store(l, cancel)
+		go func() {
+			defer l.c.endingSessions.Delete(l)
+			defer cancel()
+			for again := true; again && retry.Sleep(ctx, l.ttl/20); {
+				again = isTemporary(l.endSession(ctx))
+			}
+		}()
+	}
+	return err
+}
+
+// endSession makes one attempt of abandon.
+func (l *Lock) endSession(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, l.c.timeout)
 	defer cancel()
 	if _, err := l.leaveQueue(ctx); err == nil {
 		return nil

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -38,6 +39,7 @@ func scriptedLocks(t *testing.T, respond func(session string) string) *Client {
 	if err != nil {
 		t.Fatal(err)
 	}
+	t.Cleanup(c.Close)
 	return c
 }
 
@@ -66,6 +68,42 @@ func TestLock_IgnoresALateGrant(t *testing.T) {
 		l.stop()
 		if l.Session != "s2" {
 			t.Errorf("the lock has the session %s, which was not renewed within its TTL", l.Session)
+		}
+	})
+}
+
+func TestLock_KeepsTryingToEndAnAbandonedSession(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var outage atomic.Bool
+		ended := make(chan struct{})
+		c, err := New(Config{Addresses: []string{"a"}, HTTP: &http.Client{Transport: stream(func(r *http.Request) (*http.Response, error) {
+			w := httptest.NewRecorder()
+			w.Header().Set("X-Consul-Index", "1")
+			if outage.Load() {
+				w.WriteHeader(http.StatusInternalServerError)
+				io.WriteString(w, `{"error":"outcome_unknown","message":"unknown"}`)
+				return w.Result(), nil
+			}
+			if r.Method == http.MethodDelete {
+				close(ended)
+			}
+			io.WriteString(w, "true")
+			return w.Result(), nil
+		})}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		l := &Lock{Key: "k", Session: "s", c: c, ttl: time.Minute, cancel: func(error) {}}
+		outage.Store(true)
+		if l.abandon() == nil {
+			t.Fatal("the first attempt has succeeded")
+		}
+		outage.Store(false)
+		select {
+		case <-ended:
+		case <-time.After(l.ttl / 2):
+			t.Error("the session was left to expire")
 		}
 	})
 }
