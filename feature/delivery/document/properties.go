@@ -23,6 +23,13 @@ var surrogateEscapes = regexp.MustCompile(`\\\\|\\u(?i:d[89ab][\da-f]{2})\\u(?i:
 // parseProperties reads what java.util.Properties reads, from a file that Spring Boot reads as one document.
 func parseProperties(source string, warn func(string)) (*node, error) {
 	root := &node{kind: kindMap}
+	count := 0
+	for range propertyEntries(source) { // Counting is much faster than parsing.
+		count++
+	}
+	if count > maxKeys {
+		return nil, errTooLarge
+	}
 	for entry := range propertyEntries(source) {
 		if entry.document > 1 {
 			return nil, problem.New(chooseDocument, "line %d: a second document begins", entry.separator)
@@ -41,9 +48,6 @@ func parseProperties(source string, warn func(string)) (*node, error) {
 			continue
 		}
 		root.push(m)
-		if len(root.members) > maxKeys {
-			return nil, errTooLarge
-		}
 	}
 	return root, nil
 }
