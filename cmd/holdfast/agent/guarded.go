@@ -65,7 +65,8 @@ func (c *Config) checkGuarded(cluster clusterAuth) error {
 	switch {
 	case !c.Guarded.Raft:
 	case !c.TLS.on():
-		open, fixes = append(open, peerPort+"TLS is off"), append(fixes, "--tls")
+		open = append(open, peerPort+"TLS is off")
+		fixes = append(fixes, "--tls auto --tls-secret-file FILE (holdfast operator tls-secret makes one for a new cluster)")
 	case cluster.plainPeers:
 		open = append(open, peerPort+"the cluster does not require TLS yet (keep --insecure until holdfast operator tls shows that it does)")
 	}
