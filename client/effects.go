@@ -43,12 +43,15 @@ const codeDryRun = "dry_run"
 
 // DryRun returns the effects of a bulk or administrative change without making it. The function change must call
 // one method of a Client with the context that it is given, and return that method's error. If the node has no dry run
-// for the request, the plan's Unchecked field says so.
+// for the request, the plan's Unchecked field says so. If the change would fail, DryRun returns its first error, and a plan
+// whose Problems lists them all.
 func DryRun(ctx context.Context, change func(context.Context) error) (command.Plan, error) {
 	err := change(context.WithValue(ctx, effectsKey{}, &effectsOption{dryRun: true}))
 	switch e, ok := errors.AsType[*Error](err); {
 	case ok && e.Code == codeDryRun:
 		return *e.Plan, nil
+	case ok && e.Plan != nil:
+		return *e.Plan, err
 	case ok && (e.Code == "method_not_allowed" || e.Code == "unknown_path"):
 		return command.Plan{Unchecked: "this change has no dry run"}, nil
 	}

@@ -78,7 +78,7 @@ const (
 	EffectLifetime     = command.EffectLifetime     // makes expiring keys permanent, or the reverse
 	EffectWeakenBackup = command.EffectWeakenBackup // makes the backup or a journal protect less
 	EffectLockOut      = command.EffectLockOut      // takes access from administrators, tokens or nodes
-	EffectMismatch     = command.EffectMismatch     // replaces data from another cluster, root or prefix
+	EffectMismatch     = command.EffectMismatch     // replaces data from another cluster, root or site
 	EffectResync       = command.EffectResync       // makes sites fetch or compare all their keys
 )
 

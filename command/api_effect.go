@@ -12,7 +12,7 @@ type EffectKind string
 
 // The kinds of effects.
 const (
-	// EffectMassDelete means that most keys of a prefix, or keys that a source never covered, are deleted.
+	// EffectMassDelete means that all or most keys of a prefix, keys beside it, or keys that a source never covered, are deleted.
 	EffectMassDelete EffectKind = "mass-delete"
 	// EffectOverwrite means that data is replaced or deleted although it is newer or more complete than its replacement.
 	EffectOverwrite EffectKind = "overwrite"
@@ -28,7 +28,7 @@ const (
 	EffectWeakenBackup EffectKind = "weaken-backup"
 	// EffectLockOut means that administrators, tokens in use or nodes lose their access.
 	EffectLockOut EffectKind = "lock-out"
-	// EffectMismatch means that data is replaced from a source that names another cluster, root or prefix.
+	// EffectMismatch means that data is replaced from a source that names another cluster, root or site.
 	EffectMismatch EffectKind = "mismatch"
 	// EffectResync means that sites cannot catch up from history, and must fetch or compare all their keys.
 	EffectResync EffectKind = "resync"
@@ -115,7 +115,12 @@ type Plan struct {
 	Notes []string `json:",omitzero"`
 	// Unchecked says why the list of effects may be incomplete, or is empty.
 	Unchecked string `json:",omitzero"`
+	// Problems lists the errors of a dry run that has failed. Unlike effects, they cannot be accepted.
+	Problems []PlanProblem `json:",omitzero"`
 }
+
+// PlanProblem is an error that a change would get.
+type PlanProblem struct{ Code, Message, Hint string }
 
 // Add adds effects to the plan. It merges those with the same kind and summary.
 func (p *Plan) Add(effects ...Effect) {
@@ -162,14 +167,23 @@ type BulkChange struct {
 	Prefix string
 	// Keys lists the keys that change. It omits those that already have the desired contents.
 	Keys []BulkKey
-	// Pruned is the number of keys that the whole change deletes because the source lacks them, apart from those
-	// whose values get new names.
+	// Pruned is the number of keys that the whole change deletes because the source lacks them, less those
+	// that it creates.
 	Pruned int `json:",omitzero"`
 	// Source is the origin of the new values, or nil if it is unknown.
 	Source *BulkSource `json:",omitzero"`
 	// Renamed lists again those keys whose values had other names than Source implies, in groups with their own Prefix
 	// and Source. Only their effects of the kind expose count. A group's own Renamed is not read.
 	Renamed []BulkChange `json:",omitzero"`
+	// Secrets lists the words in the new values that may be credentials of the cluster.
+	Secrets []BulkSecret `json:",omitzero"`
+}
+
+// BulkSecret stands for a word in the value of Key, without revealing it.
+type BulkSecret struct {
+	Key string
+	// Public is the fingerprint of the CA that the word gives as a cluster secret, its public key as an age key, or its hash as a token.
+	Public string
 }
 
 // BulkKey is a key that a BulkChange writes or deletes.

@@ -27,7 +27,7 @@ type RolloutSpec struct {
 	MaxFailures string `json:",omitempty"`
 	// Manual makes each wave after the first wait for an approval.
 	Manual bool `json:",omitempty"`
-	// Force confirms the rollout's hazards.
+	// Force accepts the rollout's effects, and also overwrites the keys that change at a site before its wave.
 	Force bool `json:",omitempty"`
 }
 
@@ -92,7 +92,7 @@ type Rollout struct {
 	Unconfirmed int `json:",omitempty"`
 	// Discards names, in a dry run, the sites' own keys and edits that the rollout would remove.
 	Discards string `json:",omitempty"`
-	// Hazards lists, in a dry run, the likely mistakes for which the rollout needs Force.
+	// Hazards lists, in a dry run, the effects of the kind mass-delete.
 	Hazards []string `json:",omitempty"`
 	// Counts is the number of sites in each state.
 	Counts map[SiteState]int

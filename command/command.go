@@ -7,6 +7,8 @@ import "time"
 const (
 	// DefaultMaxValue is the default maximum size of a value in bytes.
 	DefaultMaxValue = 512 << 10
+	// MaxValue is the highest limit on values that a node can have.
+	MaxValue = 32 << 20
 	// MaxEntry limits the total size in bytes of the writes that share one log entry. A single
 	// command may be larger. Entries of this size are enough to saturate a disk, and the leader
 	// holds several of them in memory for each member that is behind.
@@ -64,6 +66,8 @@ const (
 	KindDeploy Kind = 33
 	// KindRaiseProtocol was added in protocol version 12.
 	KindRaiseProtocol Kind = 34
+	// KindDryRun is never in the log. A leader before protocol version 12 rejects it.
+	KindDryRun Kind = 35
 )
 
 // Command is one write in the Raft log. It holds everything that is needed to apply it, so that all

@@ -152,6 +152,10 @@ func decode(kind Kind, b []byte) (c Command, rest []byte, err error) {
 		if c, err = decodeDeploy(&body); err != nil {
 			return nil, nil, err
 		}
+	case KindDryRun:
+		if c, err = decodeDryRun(&body); err != nil {
+			return nil, nil, err
+		}
 	case KindRaiseProtocol:
 		c = &RaiseProtocol{To: uint32(body.Uvarint())}
 	case KindPurge:

@@ -53,7 +53,7 @@ func decodeOnce(body *reader) (*Once, error) {
 	if body.Err() != nil {
 		return nil, body.Err()
 	}
-	if len(body.Left) > 0 && Kind(body.Left[0]) == KindOnce {
+	if len(body.Left) > 0 && (Kind(body.Left[0]) == KindOnce || Kind(body.Left[0]) == KindDryRun) {
 		return nil, fmt.Errorf("a command with an idempotency key contains another such command")
 	}
 	var err error

@@ -81,7 +81,7 @@ func (c *SessionCreate) validate() error {
 }
 
 func (c *Once) validate() error {
-	if c.Command == nil || c.Command.Kind() == KindOnce {
+	if c.Command == nil || c.Command.Kind() == KindOnce || c.Command.Kind() == KindDryRun {
 		return ErrInvalidCommand.With("nothing to be done once")
 	}
 	if err := validName("idempotency key", c.Key); err != nil {

@@ -26,7 +26,8 @@ func TestDispatch_HasACaseForEveryCommand(t *testing.T) {
 		}
 		for _, match := range kindMethod.FindAllSubmatch(source, -1) {
 			found++
-			if !bytes.Contains(dispatch, fmt.Appendf(nil, "case *command.%s:", match[1])) {
+			inLog := string(match[1]) != "DryRun"
+			if inLog && !bytes.Contains(dispatch, fmt.Appendf(nil, "case *command.%s:", match[1])) {
 				t.Errorf("the state machine has no case for command.%s", match[1])
 			}
 		}

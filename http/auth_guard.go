@@ -349,8 +349,16 @@ func (tok *requestToken) Submit(ctx context.Context, c command.Command) (command
 		return command.Result{}, err
 	}
 	res, err := tok.guard.Unguarded.Propose(provenance.WithAuthor(ctx, &a), c)
-	res.Err = tok.x.visibleQuotaError(res.Err)
-	res.Err = tok.x.visibleViolation(res.Err)
+	visible := func(refusal error) error { return tok.x.visibleViolation(tok.x.visibleQuotaError(refusal)) }
+	if c.Kind() == command.KindDryRun {
+		refusals := res.Refusals()
+		for i := range refusals {
+			refusals[i] = visible(refusals[i])
+		}
+		res = command.DryRunResult(res.OK, refusals)
+	} else {
+		res.Err = visible(res.Err)
+	}
 	return res, tok.x.VisibleSubsetError(err)
 }
 

@@ -15,11 +15,13 @@ type emptyBackup struct{ backup.Backend }
 func (emptyBackup) ReviewSettings(context.Context, *command.BackupSettings) ([]string, error) {
 	return nil, nil
 }
-func (emptyBackup) CheckSettings(context.Context, *command.BackupSettings) error { return nil }
-func (emptyBackup) PrepareMove(context.Context, string) error                    { return nil }
-func (emptyBackup) ForgetCoverage(context.Context, string) error                 { return nil }
-func (emptyBackup) Journals(context.Context) ([]command.Journal, error)          { return nil, nil }
-func (emptyBackup) Backup(context.Context) (command.Backup, error)               { return command.Backup{}, nil }
+func (emptyBackup) CheckSettings(context.Context, *command.BackupSettings) ([]string, error) {
+	return nil, nil
+}
+func (emptyBackup) PrepareMove(context.Context, string) error           { return nil }
+func (emptyBackup) ForgetCoverage(context.Context, string) error        { return nil }
+func (emptyBackup) Journals(context.Context) ([]command.Journal, error) { return nil, nil }
+func (emptyBackup) Backup(context.Context) (command.Backup, error)      { return command.Backup{}, nil }
 
 func (emptyBackup) AcknowledgeLosses(context.Context, string) ([]command.Loss, error) {
 	return nil, nil

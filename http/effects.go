@@ -70,12 +70,6 @@ func (x *Exchange) Allows(kind command.EffectKind) bool {
 	return allowed.Has(kind)
 }
 
-// AsksForEffects reports whether the request is a dry run, or has the allow parameter.
-func (x *Exchange) AsksForEffects() bool {
-	_, asked, _ := x.allowedEffects()
-	return asked || x.effects == onlyChecked
-}
-
 // refuseEffects returns the response to a change with effects that the request does not accept.
 func refuseEffects(plan command.Plan) *Problem {
 	lines := make([]string, len(plan.Effects))

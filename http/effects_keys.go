@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	nethttp "net/http"
 	"slices"
 	"strings"
 
@@ -47,8 +48,31 @@ func (s *Server) planKeys(x *Exchange) error {
 			}
 		}
 		x.noteSiteLosses(p, deletes)
-		return err
+		return cmp.Or(err, x.noteSecrets(p, c.Secrets))
 	})
+}
+
+// noteSecrets adds an effect for each candidate that gives access to all of the cluster's data.
+func (x *Exchange) noteSecrets(p *command.Plan, candidates []command.BulkSecret) error {
+	if len(candidates) == 0 {
+		return nil
+	}
+	tls := cmp.Or(x.s.status.ReplicaStatus().TLS, &command.TLSState{})
+	_, err := x.s.unguarded.Read(x.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
+		backup, _, _ := command.ReadJSONSetting[command.BackupSettings](v, command.SettingBackup) // An edge does not have it.
+		for _, c := range candidates {
+			switch {
+			case slices.Contains(tls.Authorities, c.Public):
+				p.Note(command.EffectExpose, "values contain the cluster secret", c.Key)
+			case slices.Contains(backup.Recipients, c.Public):
+				p.Note(command.EffectExpose, "values contain the secret key of the backup", c.Key)
+			case acl.Manages(v, c.Public):
+				p.Note(command.EffectExpose, "values contain a token that can manage ACLs", c.Key)
+			}
+		}
+		return nil
+	})
+	return err
 }
 
 // checkBulkChange validates c, and authorizes the client to learn its effects.
@@ -161,17 +185,26 @@ func (x *Exchange) CopyEffects(p *command.Plan, from, to string, move bool, exce
 func (x *Exchange) ReviewCopy(req command.CopyRequest, move bool, step []command.TxnOp) error {
 	return x.Review(func(p *command.Plan) error {
 		renaming, err := x.renaming(command.ReadStale, x.Root()+req.From, x.Root()+req.To, move)
-		if err = cmp.Or(x.MayPropose(&command.Txn{Ops: step}), err); err != nil {
+		if err = cmp.Or(x.tryWrite(p, &command.Txn{Ops: step}, nil), err); err != nil {
 			return err
 		}
 		return x.findInView(p, command.ReadStale, func(v command.View) (command.Plan, error) { return renaming.Copy(v, req) })
 	})
 }
 
+var errKeyChanged = &Problem{Status: nethttp.StatusConflict, Code: CodeChanged, Text: "The key is not at the given index", Hint: "read it again"}
+
 // reviewWrite reviews a delete or a transaction, if the request asks for that.
 func (x *Exchange) reviewWrite(c command.Command) error {
 	return x.Review(func(p *command.Plan) error {
-		if err := x.MayPropose(c); err != nil || x.isRepeated(c) {
+		if x.isRepeated(c) {
+			return x.MayPropose(c)
+		}
+		var ifFailed error
+		if c.Kind() == command.KindDelete { // A transaction's failure is its result.
+			ifFailed = errKeyChanged
+		}
+		if err := x.tryWrite(p, c, ifFailed); err != nil {
 			return err
 		}
 		caller, ops := effect.Caller{Token: x.Identity()}, slices.Collect(command.Ops(c))

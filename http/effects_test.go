@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -64,8 +65,10 @@ func TestKeyRoutes_ReportRefuseAndAcceptEffects(t *testing.T) {
 			method, path, _ := strings.Cut(c.request, " ")
 			n := nodeWithRules()
 			writes := 0
-			n.propose = func(context.Context, command.Command) (command.Result, error) {
-				writes++
+			n.propose = func(_ context.Context, c command.Command) (command.Result, error) {
+				if c.Kind() != command.KindDryRun {
+					writes++
+				}
 				return command.Result{OK: true, Txn: &command.TxnResult{}}, nil
 			}
 			s := newTestServer(t, n)
@@ -118,7 +121,7 @@ func TestPlanKeys_ComparesTheSourceWithTheState(t *testing.T) {
 		{deleteA, same, 1, "none"},
 		{deleteA, same, 2, "mass-delete"},
 		{deleteA, same + `,"Partial":true`, 1, "mass-delete"},
-		{deleteA, `"Prefix":"hq/"`, 1, "mismatch"},
+		{deleteA, `"Prefix":"hq/"`, 1, "none"},
 		{`"app/a"`, `"Prefix":"hq/"`, 0, "none"},
 		{`"app/a"`, `"Cluster":"other"`, 0, "mismatch"},
 		{`"app/new"`, `"Cluster":"other"`, 0, "none"},
@@ -201,7 +204,8 @@ func TestDryRun_OfTheGoClientWritesNothing(t *testing.T) {
 		},
 	} {
 		p, err := goclient.DryRun(t.Context(), change)
-		if err != nil || p.Kinds().String() != kinds || (p.Unchecked != "") != (kinds == "none") || len(n.proposed) > 0 {
+		wrote := slices.ContainsFunc(n.proposed, func(c command.Command) bool { return c.Kind() != command.KindDryRun })
+		if err != nil || p.Kinds().String() != kinds || (p.Unchecked != "") != (kinds == "none") || wrote {
 			t.Errorf("%s: %v, %v, proposed %v", kinds, p, err, n.proposed)
 		}
 	}

@@ -11,6 +11,8 @@ type Mirrors interface {
 	// Forward sends a write that failed with command.ErrMirrored to the cluster that owns the key. It returns
 	// rejection if the write cannot be forwarded.
 	Forward(x *Exchange, c command.Command, rejection error) error
+	// Forwards reports whether Forward would try to send c.
+	Forwards(x *Exchange, c command.Command) bool
 	// Jobs lists the cluster's jobs, whatever the client may see.
 	Jobs(ctx context.Context) ([]command.Job, error)
 }

@@ -75,10 +75,10 @@ func (s *Server) putBulk(x *Exchange) error {
 		groups: make(chan []uploaded),
 		ended:  make(chan struct{}),
 	}
-	if hasSchemas {
-		up.limit = keyplan.Deploy // A part of a document may be invalid.
+	up.dryRun = x.IsDryRun()
+	if hasSchemas || up.dryRun {
+		up.limit = keyplan.Deploy // A part of a document may be invalid, and a part of an upload may fit into a quota.
 	}
-	up.dryRun = x.effects == onlyChecked
 	up.mustCheck = asked || up.dryRun
 
 	var unread error // the reader's error; valid once groups is closed
@@ -109,6 +109,9 @@ func (s *Server) putBulk(x *Exchange) error {
 	}()
 
 	if err = up.run(&unread); err == nil && up.dryRun {
+		if up.chunks > 1 && s.teams != nil && s.teams.HasQuota(x.Root()+prefix) {
+			up.effects.Unchecked = "the records are too many to be compared with the quotas as a whole"
+		}
 		return up.review()
 	}
 	up.finish(err)
@@ -162,6 +165,7 @@ type upload struct {
 	done         uint64              // number of leading records that are all committed
 	newest       command.Result      // the result with the highest revision
 	notes        command.ImportNotes // of the committed chunks
+	chunks       int                 // the number that were proposed
 	rejected     bool                // a chunk has failed its checks, so no later one may be proposed
 	caughtUp     bool                // a consistent read has succeeded, so the replica has all writes that preceded the upload
 	effects      command.Plan        // of the chunks so far
@@ -280,7 +284,9 @@ func (up *upload) read(prefix string, hasSchemas bool) error {
 				err = ErrMissingKey.Advise("add a key to the record")
 			} else {
 				p.Key = up.x.KeyOf(prefix + p.Key)
-				if err = checkPair(&p, cfg.MaxValue); err == nil && up.x.guard != nil {
+				if err = checkPair(&p, cfg.MaxValue); err != nil && up.dryRun && CheckKey(p.Key) == nil {
+					err = up.x.doubt(up.explain(err, count+1, p.Key))
+				} else if err == nil && up.x.guard != nil && !up.dryRun {
 					// The guard checks this again, but an error here can name the record.
 					err = up.x.guard.Need(acl.Write, acl.Key, up.x.Root()+p.Key)
 				}
@@ -296,7 +302,7 @@ func (up *upload) read(prefix string, hasSchemas bool) error {
 			if err == io.EOF {
 				up.x.extendReadDeadline(0)
 			}
-			if err == io.EOF && whole {
+			if err == io.EOF && whole && !up.dryRun {
 				if err := up.x.validateUpload(prefix, group, up.limit); err != nil {
 					return err
 				}
@@ -435,7 +441,7 @@ func (up *upload) ready(last bool) bool {
 	case up.next.count == 0, up.rejected:
 		return false
 	case n == 0:
-		return true
+		return !up.dryRun || last || up.nextIsFull()
 	case up.next.overlaps || n == up.window:
 		return false
 	default:
@@ -462,6 +468,10 @@ func (up *upload) propose() {
 	write := c.command()
 	c.err = up.checkReplaced(c) // This comes first, because it may let the replica catch up.
 	c.err = cmp.Or(up.checkSemaphores(write), c.err)
+	up.chunks++
+	if up.dryRun && c.err == nil {
+		c.err = up.x.tryWrite(&up.effects, write, nil)
+	}
 	up.rejected = c.err != nil
 	if up.rejected || up.dryRun || len(c.records) == 0 {
 		close(c.decided)

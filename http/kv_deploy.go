@@ -11,7 +11,6 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/effect"
 )
 
 const (
@@ -57,15 +56,13 @@ func (s *Server) putDeploy(x *Exchange) error {
 	}
 
 	c, effects, err := d.plan()
-	if x.IsDryRun() && s.validator != nil { // A token that may only read gets this result too.
-		err = cmp.Or(x.visibleViolation(s.validator.Write(x, d.command())), err)
-	}
 	if err == nil {
 		err = x.Review(func(p *command.Plan) error {
-			if len(effects.Effects) > 0 && !x.isRepeated(request) {
-				p.Merge(effects)
+			if (len(effects.Effects) > 0 || x.IsDryRun()) && x.isRepeated(request) {
+				return x.MayPropose(c)
 			}
-			return x.MayPropose(c)
+			p.Merge(effects)
+			return x.tryWrite(p, c, errPrefixChanged)
 		})
 	}
 	if err != nil {
@@ -139,7 +136,7 @@ func (d *deploy) checkKeys() (map[string]bool, error) {
 	named := make(map[string]bool, len(d.Keys))
 	for _, k := range d.Keys {
 		key := d.prefix + k.Key
-		switch err := d.x.s.CheckRecord(key, k.Value); {
+		switch err := cmp.Or(CheckKey(key), d.x.doubt(d.x.s.CheckRecord(key, k.Value))); {
 		case err != nil:
 			return nil, err
 		case key == "" || (key[0] == '/' && !k.Delete):
@@ -218,7 +215,7 @@ func (d *deploy) plan() (c *command.Deploy, effects command.Plan, err error) {
 }
 
 // prune leaves out the keys that would not change, and adds the deletes of the keys that the request does not name. It
-// returns how many of those are not renamed.
+// returns the value of command.BulkChange.Pruned.
 func (d *deploy) prune(v command.View) (lost int, err error) {
 	var changed, deleted []command.DeployKey
 	guarded := map[string]bool{} // the named keys that the condition covers
@@ -234,23 +231,25 @@ func (d *deploy) prune(v command.View) (lost int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	var balance effect.Balance
 	v.BorrowValues()
 	for i, k := range slices.Concat(d.Keys, deleted) {
 		switch old, err := v.Get(d.prefix + k.Key); {
 		case errors.Is(err, command.ErrKeyNotFound):
-			balance.Create(k.Value)
+			lost--
 		case err != nil:
 			return 0, err
 		case i >= len(d.Keys):
-			balance.Delete(old.Value)
+			lost++
 		case !k.Delete && guarded[k.Key] && old.Copied().Equal(command.Content{Value: k.Value, Flags: k.Flags}):
 			continue
 		}
 		changed = append(changed, k)
 	}
+	if len(guarded) == 0 { // Every reader loses its keys, however many new ones there are.
+		lost = len(deleted)
+	}
 	d.Keys = changed
-	return balance.Lost(), d.checkSize()
+	return lost, d.checkSize()
 }
 
 // addCondition makes c fail if the prefix has changed.

@@ -22,22 +22,22 @@ func TestSitePolicy_ChangeWithLabelsMustNotWidenASite(t *testing.T) {
 	want200("PUT", "/v1/site-labels/shop-1", `{"Set": {"region": "north", "ring": "canary"}}`)
 	for _, c := range []struct{ method, name, body, gain string }{
 		{"PUT", "shop-*", config, ""},
-		{"PUT", "shop-*?allow=expose", more, ""}, // no label selects either policy
+		{"PUT", "shop-*", more, ""},
 		{"PUT", "region=south", `{"Unrestricted": true}`, ""},
-		{"PUT", "region=north", `{"ReadOnly": true, "Replace": true}`, "hold more keys"},
+		{"PUT", "region=north", `{"ReadOnly": true, "Replace": true}`, "all other keys"},
 		{"PUT", "region=north", `{"Prefixes": ["config/"], "ReadOnly": true}`, ""},
-		{"PUT", "region=north", `{"ReadOnly": false}`, "change more keys"},
-		{"PUT", "region=north+ring=canary", more, "hold more keys"},
+		{"PUT", "region=north", `{"ReadOnly": false}`, ""},
+		{"PUT", "region=north+ring=canary", more, ""},
 		{"DELETE", "region=north+ring=canary", "", ""},
-		{"PUT", "shop-1", more, "hold more keys"},
+		{"PUT", "shop-1", more, ""},
 		{"PUT", "shop-1", `{"Prefixes": ["config/a/"]}`, ""},
-		{"DELETE", "shop-1", "", "hold more keys"},
+		{"DELETE", "shop-1", "", "adds config/"},
 		{"DELETE", "shop-*?allow=expose", "", ""},
-		{"DELETE", "region=north", "", "no policy (all keys)"},
+		{"DELETE", "region=north", "", "all other keys"},
 	} {
 		path := "/v1/site-policies/" + c.name
 		if c.gain != "" {
-			if w := ask(t, s, c.method, path, c.body, "X-Consul-Token", s.root); w.Code != 400 || !strings.Contains(w.Body.String(), c.gain) {
+			if w := ask(t, s, c.method, path, c.body, "X-Consul-Token", s.root); w.Code != 409 || !strings.Contains(w.Body.String(), c.gain) {
 				t.Fatalf("%+v: %d %s", c, w.Code, w.Body)
 			}
 			path += "?force"
@@ -64,9 +64,9 @@ func TestSitePolicy_IsCheckedAgainAfterAConcurrentChange(t *testing.T) {
 	// Each of these changes is harmless without the other.
 	label := func() *httptest.ResponseRecorder { return put("/v1/site-labels/shop-1", `{"Set": {"ring": "canary"}}`) }
 	meanwhile = func() { put("/v1/site-policies/ring=canary", `{"Unrestricted": true}`) }
-	wantCode(t, "the label", label(), 400, "hold more keys")
+	wantCode(t, "the label", label(), 409, "all other keys")
 	meanwhile = func() { put("/v1/site-labels/shop-2", `{"Set": {"ring": "beta"}}`) }
-	wantCode(t, "the policy", put("/v1/site-policies/ring=beta", `{"Unrestricted": true}`), 400, "hold more keys")
+	wantCode(t, "the policy", put("/v1/site-policies/ring=beta", `{"ReadOnly": true, "Replace": true}`), 409, "all other keys")
 	wantCode(t, "an outdated preview", put("/v1/site-policies/ring=beta?force&cas=1", `{"Unrestricted": true}`), 409, "modified")
 }
 
@@ -82,7 +82,7 @@ func TestSitePolicy_ReportsKeysOfLongerNamesAndFutureSites(t *testing.T) {
 		status             int
 		want               string
 	}{
-		{"PUT", "shop-*", open, 400, "shop-1 the keys of shop-10"},
+		{"PUT", "shop-*", open, 409, "shop-1 the keys of shop-10"},
 		{"PUT", "shop-*?force", open, 200, "true"},
 		{"PUT", "shop-*", `{"ReadOnly": true}`, 200, "true"}, // the prefix is not new
 		{"PUT", "bar-*?dry_run", open, 200, "longer names"},
@@ -91,9 +91,9 @@ func TestSitePolicy_ReportsKeysOfLongerNamesAndFutureSites(t *testing.T) {
 		{"DELETE", "bar-*?dry_run", "", 200, "future site bar-* would hold more keys"},
 		{"DELETE", "bar-*?allow=expose", "", 200, "true"},
 		{"PUT", "*", `{"NoKeys": true}`, 200, "true"},
-		{"PUT", "bar-*", open, 400, "longer names"},
+		{"PUT", "bar-*", open, 409, "longer names"},
 		{"PUT", "bar-*", `{"Prefixes": ["shops/{site}/"]}`, 200, "true"},
-		{"PUT", "bar-1", `{"Prefixes": [], "ReadOnly": true}`, 400, "future site bar-1 would hold more keys"},
+		{"PUT", "bar-1", `{"Prefixes": [], "ReadOnly": true}`, 409, "all other keys"},
 	} {
 		wantCode(t, c.method+" "+c.name, ask(t, s, c.method, "/v1/site-policies/"+c.name, c.body, "X-Consul-Token", s.root), c.status, c.want)
 	}

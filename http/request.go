@@ -38,6 +38,7 @@ type Exchange struct {
 	base    string // the fixed prefix of the route's path
 
 	effects checking // that of the route
+	doubts  *doubts  // set during a dry run
 
 	setter       headerSetter // w, if it implements headerSetter
 	headerValues []string     // unused memory for SetHeader

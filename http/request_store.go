@@ -54,7 +54,7 @@ func (r *requestStore) checkMode() error {
 // Propose implements guard.Store.
 func (r *requestStore) Propose(ctx context.Context, c command.Command) (command.Result, error) {
 	switch {
-	case r.dryRun:
+	case r.dryRun && c.Kind() != command.KindDryRun:
 		return command.Result{}, errUnreviewed
 	case r.checks == byGuard:
 		return r.x.proposeShared(ctx, c, func() (command.Result, error) { return r.next.Propose(ctx, c) })

@@ -24,7 +24,7 @@ func TestRolloutStart_NeedsItsEffectsAccepted(t *testing.T) {
 	for path, status := range map[string]int{"plan/rollouts": 200, "rollouts": 409, "rollouts?allow=overwrite": 409, "rollouts?allow=overwrite,mass-delete": 200} {
 		wantCode(t, path, ask(t, s, "POST", "/v1/"+path, `{"From": "a/", "To": "b/{site}/"}`, "X-Consul-Token", s.root), status, "b/own")
 	}
-	if len(engine.started) != 1 || !engine.started[0].Force {
+	if len(engine.started) != 1 || engine.started[0].Force { // Force would also overwrite later changes.
 		t.Errorf("started %+v", engine.started)
 	}
 }

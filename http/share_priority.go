@@ -48,7 +48,7 @@ func (x *Exchange) pausedAfterRead() bool {
 // proposeShared gives way if c is large, and calls propose until the leader no longer holds the write back.
 // The function propose must check the token.
 func (x *Exchange) proposeShared(ctx context.Context, c command.Command, propose func() (command.Result, error)) (command.Result, error) {
-	if x.account != nil && x.account.ChargeWrite(c) {
+	if x.account != nil && !x.IsDryRun() && x.account.ChargeWrite(c) {
 		if x.s.giveWay(ctx, x.Identity(), c) && ctx.Err() != nil {
 			return command.Result{}, ctx.Err()
 		}

@@ -24,8 +24,6 @@ type Validator interface {
 	Values(x *Exchange, prefix string, values []command.KV) (hasSchemas bool, err error)
 	// Copy validates the targets of a copy whose sources follow after.
 	Copy(x *Exchange, req *command.CopyRequest, after string) error
-	// Write validates the values and documents that c would store. c only sets and deletes keys.
-	Write(x *Exchange, c command.Command) error
 }
 
 // SetValidator must be called before Serve. Without a validator, all values are valid.

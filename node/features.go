@@ -29,8 +29,8 @@ type (
 	SettingsCache[T any] = core.SettingsCache[T]
 )
 
-// Refuse returns the error of a step that refuses a write for good. The sender gets err as command.Result.Err.
-func Refuse(err error) error { return request.Refuse(err) }
+// Refuse returns the error of a step that refuses a write for good. The sender gets the first reason as command.Result.Err.
+func Refuse(reasons ...error) error { return request.Refuse(reasons...) }
 
 // Amend replaces the proposal in w.
 func Amend(w *Write, p *command.Proposal) { request.Amend(w, p) }

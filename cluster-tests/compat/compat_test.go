@@ -30,6 +30,7 @@ var dropped = []string{
 	"ACLCheck", "ACLCheckNone", "ACLCheckStrict", "WithACLCheck",
 	"ErrEdgeTooOld", "Edge.MayRejectSiteRoot", "Edge.Older", "EdgeReport.Older", "IgnoresACLs", "SettingProofsRequired",
 	"BytesPerHour", "ReasonUnknownMethod", "RemainsInList", "TokenNotKnownHere", "UnsupportedMethod", "UsesKeysOfSite",
+	"(*SitePolicyPlan).Emptied",
 	"CopyStepBytes", "CopyStepKeys", // they have grown
 	"View.ScanAt", "View.ScanKeysAt", // only the server has views
 }
@@ -43,6 +44,8 @@ var droppedFacts = regexp.MustCompile(`^(` + strings.Join([]string{
 	`route .* query (partial|pretty|stale|consistent|recurse|keys|count|raw|strict|stream|init|force|held|renew) is string`, // now described as Booleans
 	`flag holdfast rollout start --from string`, // it may now be repeated
 	`route \S+ /v1/jobs.* AllowTokenLoss`,       // the reference showed it there by mistake
+	// Every command gets this flag when it runs.
+	`flag holdfast (acl (auth-method|binding-rule) (create|update)|backup set|kv export|sites (un)?set|snapshot save) --yes`,
 }, "|") + `)( |$)`)
 
 var record = flag.Bool("record", false, "write the command tree of the last release to testdata")

@@ -55,7 +55,7 @@ func TestUndo_RevertsABadDeployFromEachSource(t *testing.T) {
 				})
 			}
 			if source == "history" {
-				run(true, "in revisions 2 to", "undo", "app/", "--since", "1h ago", "--dry-run")
+				run(false, "in revisions 2 to", "undo", "app/", "--since", "1h ago", "--dry-run")
 			}
 			undo := func(ok bool, want string, args ...string) {
 				t.Helper()
@@ -69,10 +69,10 @@ func TestUndo_RevertsABadDeployFromEachSource(t *testing.T) {
 			undo(false, `no key begins with "ap/"`, "ap/", "--to", since, "--yes")
 			undo(false, `no changes under "ap/"`, "ap/", "--since", since, "--yes")
 			undo(false, "no such journal", "app/", "--since", since, "--journaled", "typo", "--yes")
-			undo(true, "1 to revert, 1 to delete, 1 conflict", "app/", "--since", since, "--until", until, "--dry-run")
+			undo(false, "1 to revert, 1 to delete, 1 conflict", "app/", "--since", since, "--until", until, "--dry-run")
 			undo(true, "2 to revert, 2 to delete, 0 conflicts", "app/", "--first-rev", fmt.Sprint(first), "--last-rev", fmt.Sprint(last), "--dry-run")
 			undo(true, "1 to revert, 0 to delete, 0 conflicts", "app/", "--change", fmt.Sprint(first), "--dry-run")
-			undo(true, "from "+source, "app/", "--to", since, "--author", "reason:deploy", "--dry-run")
+			undo(false, "from "+source, "app/", "--to", since, "--author", "reason:deploy", "--dry-run")
 			undo(false, "kept 1 conflict", "app/", "--since", since, "--author", "reason:deploy", "--reason", "rollback", "--journaled", "backup", "--wait", "1m", "--yes")
 			run(true, "app/a:good\napp/b:fixed\napp/c:theirs\n", "kv", "get", "--recurse", "app/")
 			c.AwaitLog(n, "undo completed")

@@ -18,8 +18,7 @@ func TestSiteLabels_SelectSitesWhereverAPatternDoes(t *testing.T) {
 	c, _ := harness.StartShops(t, append(twoShops[:3:3], harness.ThreeSites[3]))
 	home, shop, east, run := c.Nodes[0], c.Nodes[1], c.Nodes[3], c.ExpectStatus
 	run(0, "sites set region=north --prefix config/ --prefix north/")
-	run(1, "sites label shop-1 region=north", "shop-1", "--allow expose")
-	run(0, "sites label shop-1 region=north --allow expose", "holds only config/, north/")
+	run(0, "sites label shop-1 region=north", "holds only config/, north/")
 	run(1, "sites label east region=north", "whose member e1 holds all keys")
 	run(0, "sites label shop-*,east ring=canary", "shop-2")
 	run(1, "sites set ring=canary --prefix config/", "whose member e1 holds all keys")
@@ -89,7 +88,7 @@ func TestSitePolicy_CanGiveNoKeysToEdgesWithoutAPolicy(t *testing.T) {
 	run(1, "sites unset shop-*", "shop-1", "--allow expose")
 	run(0, "sites set * --no-keys")
 	run(0, "sites set state=closed --no-keys")
-	for _, args := range []string{"unset shop-*", "set shop-* --no-keys --allow expose", "label shop-1 state=closed --allow expose"} {
+	for _, args := range []string{"unset shop-*", "label shop-1 state=closed --allow expose"} {
 		run(1, "sites "+args, "shop-1", "withdraw:")
 	}
 	run(0, "sites set state=moved --prefix other/ --allow expose")

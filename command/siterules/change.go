@@ -115,15 +115,6 @@ type SitePolicyPlan struct {
 	Index uint64
 }
 
-// Emptied returns a site whose edges the change would leave with no keys, or nil. Such a change is
-// rejected unless the request accepts it.
-func (p *SitePolicyPlan) Emptied() *NarrowerSite {
-	if i := slices.IndexFunc(p.Narrower, func(s NarrowerSite) bool { return s.Empty }); i >= 0 {
-		return &p.Narrower[i]
-	}
-	return nil
-}
-
 // NarrowerSite describes what the edges of one site lose from a change of its policy.
 type NarrowerSite struct {
 	Site string

@@ -42,7 +42,7 @@ func TestRestore_GuardsAccessThatWasRevoked(t *testing.T) {
 	wantNamed(earlier+offline+"d --allow expose", 0, true)
 	wantNamed(earlier+" -o file", 0, true)
 	clitest.WantNoWarning(t, "restore --from "+backup+offline+"newest")
-	wantNamed(earlier+" --dry-run", 0, false) // The cluster keeps its site policy.
+	wantNamed(earlier+" --dry-run", 1, false) // The cluster keeps its site policy.
 	wantNamed(earlier+" --yes", 1, false)
 	wantNamed("snapshot restore s --yes", 1, false)
 

@@ -76,7 +76,8 @@ func TestBackup_AbsenceIsReported(t *testing.T) {
 		{"backup", "journal", "print", copied},
 		{"restore", "--from", copied, "--dry-run"},
 	} {
-		if r := clitest.Succeed(t, args...); !strings.Contains(r.Err, "no manifest.json") || strings.Contains(r.Out, "intact") {
+		r := clitest.Run(t, "", args...)
+		if !strings.Contains(r.Err, "no manifest.json") || strings.Contains(r.Out, "intact") || (r.Status == 1) != (args[0] == "restore") {
 			t.Errorf("%q: %+v", args, r)
 		}
 	}

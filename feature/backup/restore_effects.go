@@ -15,7 +15,6 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/mirrorscope"
-	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 // maxRegained limits the list of revocations that a restore reverts.
@@ -120,11 +119,12 @@ func (r *restoration) replacedKeys(mode, saved command.ACLMode) error {
 			return err
 		}
 	}
-	kept, err := r.keptKeys(current)
-	if err == nil && current > 2*kept {
+	kept := false
+	err = r.view.ScanKeys(r.prefix, "", func(key string, _ uint64) bool { kept = r.has(key); return !kept })
+	if err == nil && current > 0 && !kept {
 		r.plan.Add(command.Effect{
-			Kind: command.EffectMassDelete, Count: int(current - kept),
-			Summary: fmt.Sprintf("most keys under %q are deleted, because the source lacks them", cmp.Or(r.prefix, "/")),
+			Kind: command.EffectMassDelete, Count: int(current),
+			Summary: fmt.Sprintf("the source has none of the keys under %q, so all of them are deleted", cmp.Or(r.prefix, "/")),
 		})
 	}
 	return err
@@ -148,17 +148,6 @@ func (r *restoration) unmirroredKeys() error {
 		r.add(command.EffectMassDelete, "the source was saved from a partial mirror, so keys that it may never have received are deleted")
 		return false
 	})
-}
-
-// keptKeys counts the current keys that the source has too. It stops when they are half of all.
-func (r *restoration) keptKeys(current uint64) (kept uint64, err error) {
-	err = r.view.ScanKeys(r.prefix, "", func(key string, _ uint64) bool {
-		if r.has(key) {
-			kept++
-		}
-		return 2*kept < current && kept < uint64(len(r.keys))
-	})
-	return kept, err
 }
 
 // ModeEffects returns the effect of writing keys that were saved in one ACL mode to a cluster in another.
@@ -275,25 +264,4 @@ func (s *Source) regained(current SettingValues, now time.Time) []string {
 	restored := maps.Clone(s.Settings)
 	restored[command.SettingACLMode] = current[command.SettingACLMode] // a restore keeps it
 	return acl.Regained(restored, current, now)
-}
-
-// ReplacedFileEffects returns the effects of replacing the snapshot file at path. selected is set if the user
-// has chosen the point in time of next.
-func ReplacedFileEffects(path string, previous, next snapfile.Info, selected bool) (p command.Plan) {
-	add := func(kind command.EffectKind, format string, args ...any) {
-		p.Add(command.Effect{Kind: kind, Summary: "the previous " + path + fmt.Sprintf(format, args...)})
-	}
-	if command.ShortID(previous.Cluster) != command.ShortID(next.Cluster) {
-		if previous.Keys > 0 {
-			add(command.EffectMismatch, " is a snapshot of cluster %s, but the new one is of cluster %s", previous.Cluster, next.Cluster)
-		}
-		return p
-	}
-	if previous.Revision > next.Revision && !selected {
-		add(command.EffectOverwrite, " is newer (index %d) than the data that replaces it (index %d)", previous.Revision, next.Revision)
-	}
-	if previous.Keys > 2*next.Keys {
-		add(command.EffectMassDelete, " has %d keys, but its replacement has only %d", previous.Keys, next.Keys)
-	}
-	return p
 }

@@ -18,7 +18,7 @@ type Backend interface {
 	Journals(ctx context.Context) ([]command.Journal, error)
 
 	Backup(ctx context.Context) (command.Backup, error)
-	CheckSettings(context.Context, *command.BackupSettings) error
+	CheckSettings(context.Context, *command.BackupSettings) (conflicts []string, err error)
 	ReviewSettings(context.Context, *command.BackupSettings) (warnings []string, err error)
 	AcknowledgeLosses(ctx context.Context, name string) ([]command.Loss, error)
 	PrepareMove(ctx context.Context, next string) error

@@ -1,13 +1,10 @@
 package backup
 
 import (
-	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	nethttp "net/http"
-	"slices"
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -128,7 +125,7 @@ func (a *api) removeJournal(x *http.Exchange, name, setting string) error {
 	if err := checkNotRequired(x, name); err != nil {
 		return err
 	}
-	if err := x.Review(func(p *command.Plan) error { return a.removalEffects(x, p, name) }); err != nil {
+	if err := x.Review(func(*command.Plan) error { return nil }); err != nil { // The request states all that it does.
 		return err
 	}
 	if err := a.backend.ForgetCoverage(x.Context(), name); err != nil {
@@ -136,21 +133,6 @@ func (a *api) removeJournal(x *http.Exchange, name, setting string) error {
 	}
 	x.LogAction("removing a journal; its files are kept", "journal", name)
 	return x.PutSetting(setting, nil, revision)
-}
-
-// removalEffects finds the effects of forgetting a journal that is still written.
-func (a *api) removalEffects(x *http.Exchange, p *command.Plan, name string) error {
-	if name == command.BackupJournal { // The request states that the backup stops.
-		return nil
-	}
-	journals, err := a.backend.Journals(x.Context())
-	if err != nil {
-		p.Unchecked = err.Error()
-	}
-	if slices.ContainsFunc(journals, func(j command.Journal) bool { return j.Name == name && j.State == command.JournalCaughtUp }) {
-		p.Note(command.EffectWeakenBackup, "the cluster stops tracking a journal that is in sync", name)
-	}
-	return nil
 }
 
 func (a *api) getBackup(x *http.Exchange) error {
@@ -169,7 +151,7 @@ func (a *api) putBackup(x *http.Exchange) error {
 	}
 
 	accepted := http.KindsIf(settings.Override, command.EffectWeakenBackup)
-	overridden, err := a.checkBackupSettings(x, &settings)
+	conflicts, err := a.backend.CheckSettings(x.Context(), &settings)
 	if err != nil {
 		return http.BadRequest("invalid backup settings: " + err.Error()).Advise("see holdfast backup set --help for the settings")
 	}
@@ -179,8 +161,7 @@ func (a *api) putBackup(x *http.Exchange) error {
 		return err
 	}
 	if err := x.Review(func(p *command.Plan) error {
-		p.Add(overridden...)
-		for _, text := range warnings {
+		for _, text := range append(conflicts, warnings...) {
 			p.Add(command.Effect{Kind: command.EffectWeakenBackup, Summary: text})
 		}
 		return nil
@@ -194,18 +175,6 @@ func (a *api) putBackup(x *http.Exchange) error {
 	value, _ := json.Marshal(settings)
 	x.LogAction("changing the backup settings", "to", settings.To, "keep", settings.Keep, "recipients", len(settings.Recipients), "override", settings.Override)
 	return x.PutSetting(command.SettingBackup, value, revision)
-}
-
-// checkBackupSettings validates the settings. For a request that knows of effects, a conflict that Override would
-// resolve is a required effect instead of an error.
-func (a *api) checkBackupSettings(x *http.Exchange, settings *command.BackupSettings) ([]command.Effect, error) {
-	conflict := a.backend.CheckSettings(x.Context(), settings)
-	if conflict == nil || !x.AsksForEffects() {
-		return nil, conflict
-	}
-	settings.Override = true
-	reason := cmp.Or(errors.Unwrap(conflict), conflict) // without its remedy
-	return []command.Effect{{Kind: command.EffectWeakenBackup, Summary: reason.Error()}}, a.backend.CheckSettings(x.Context(), settings)
 }
 
 func (a *api) deleteBackup(x *http.Exchange) error {

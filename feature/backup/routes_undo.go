@@ -403,7 +403,10 @@ func (u *undoRun) checkPlanInHistory() error {
 	}
 	u.plan.Warning = fmt.Sprintf("revision %d is no longer in history, so keys that were deleted after the plan may be recreated", r.Index)
 	if r.Apply {
-		return &http.Problem{Status: nethttp.StatusConflict, Code: "unconfirmed", Text: u.plan.Warning, Hint: "review a new plan, and carry that out"}
+		return &http.Problem{
+			Status: nethttp.StatusConflict, Code: command.ErrPlanChanged.Code,
+			Text: u.plan.Warning, Hint: "review a new plan, and carry that out",
+		}
 	}
 	return nil
 }

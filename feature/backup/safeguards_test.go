@@ -3,9 +3,12 @@ package backup_test
 import (
 	"bytes"
 	"context"
+	"errors"
 	"os"
 	"strings"
 	"testing"
+
+	"filippo.io/age"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
@@ -34,7 +37,7 @@ func TestRoutes_ReportRefuseAndAcceptEffects(t *testing.T) {
 		_, _, err := c.Undo(ctx, prefix, o)
 		return err
 	}
-	const grow = "kv put app/b 1;kv put app/c 1;kv put app/d 1"
+	const rename = "kv delete app/a;kv put app/b 1"
 	for _, tc := range []struct {
 		name, setup string
 		kind        command.EffectKind
@@ -43,11 +46,10 @@ func TestRoutes_ReportRefuseAndAcceptEffects(t *testing.T) {
 		{"undo", "kv mv db/ moved/ --recurse", command.EffectOverwrite, func(ctx context.Context) error {
 			return undo(ctx, "moved/", client.UndoOptions{Revision: 1, Force: true})
 		}},
-		{"restore", grow, command.EffectMassDelete, func(ctx context.Context) error {
+		{"restore", rename, command.EffectMassDelete, func(ctx context.Context) error {
 			return undo(ctx, "app/", client.UndoOptions{Archive: file(), Force: true})
 		}},
-		{"require", "backup require app/", command.EffectWeakenBackup, func(ctx context.Context) error { return c.RemoveJournalRequirement(ctx, "app/") }},
-		{"snapshot", grow, command.EffectMassDelete, func(ctx context.Context) error { _, err := c.Restore(ctx, file()); return err }},
+		{"snapshot", rename, command.EffectMassDelete, func(ctx context.Context) error { _, err := c.Restore(ctx, file()); return err }},
 	} {
 		clitest.SucceedLines(t, strings.Split(tc.setup, ";")...)
 		ctx := t.Context()
@@ -77,12 +79,31 @@ func TestRestore_OrdinaryUseHasNoEffect(t *testing.T) {
 	clitest.Succeed(t, "kv", "get", "app/a").WantOutput(t, "good\n")
 }
 
-func TestBackup_WeakeningNeedsAllow(t *testing.T) {
-	startWithKeys(t)
-	clitest.SucceedLines(t, "backup set --to "+t.TempDir(), "backup require app/", "backup require app/ --wait 9s")
-	for _, line := range []string{"backup set --keep 2d --wait 0", "backup require app/ --remove"} {
-		clitest.WantLine(t, line, 1, "--allow weaken-backup")
-		clitest.SucceedLines(t, line+" --allow weaken-backup")
+func TestBackup_NeedsAllowOnlyForAWeakeningThatIsNotStated(t *testing.T) {
+	c, location := startWithKeys(t), t.TempDir()
+	clitest.SucceedLines(t, "backup set --keep 90d --to "+location, "backup require app/")
+	err := c.SetBackup(t.Context(), &command.BackupSettings{To: location}) // The retention falls to its default.
+	if e, ok := errors.AsType[*client.Error](err); !ok || e.Code != "unconfirmed" || e.Plan.Kinds().String() != "weaken-backup" {
+		t.Errorf("settings without a retention: %v", err)
 	}
-	clitest.WantNoWarning(t, "backup off")
+	clitest.WantNoWarning(t, "backup set --keep 2d", "kv put app/a 2", "backup require app/ --remove", "backup off")
+}
+
+func TestBackup_IsEncryptedForAnX25519AndAPostQuantumKey(t *testing.T) {
+	startWithKeys(t)
+	//lint:ignore SA1019 Earlier releases generated such keys.
+	old, err := age.GenerateX25519Identity()
+	if err != nil {
+		t.Fatal(err)
+	}
+	clitest.EditFile(t, "old.key", old.String())
+	public, location := clitest.SucceedLines(t, "backup journal keygen new.key"), t.TempDir()
+	clitest.SucceedLines(t, "backup set --to "+location+" --recipient "+public+" --recipient "+old.Recipient().String(), "kv put a 1 --journaled backup")
+	clitest.WantLine(t, "backup journal print "+location, 1, "encrypted")
+	for _, key := range []string{"old.key", "new.key"} {
+		clitest.WantLine(t, "restore -o - --dry-run --from "+location+" --identity-file "+key, 0, "3 keys")
+	}
+	if !strings.HasPrefix(public, "age1pq1") {
+		t.Errorf("keygen has made the key %.20s", public)
+	}
 }

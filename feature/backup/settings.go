@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"path/filepath"
 	"reflect"
 	"strings"
@@ -67,20 +68,32 @@ func NewSettings(to string, recipients []string) (*command.BackupSettings, error
 // timeout is not an error, because the writer checks the manifest again before it writes.
 const locationTimeout = 3 * time.Second
 
-// CheckSettings fills in the defaults of new backup settings. It returns an error if the settings
-// are invalid, or if they conflict with the existing backup and Override is not set.
-func (s *Service) CheckSettings(ctx context.Context, next *command.BackupSettings) error {
+// CheckSettings fills in the defaults of new backup settings, and returns an error if they are invalid. If they
+// conflict with the existing backup, it sets Override, and returns the conflict unless the settings state it.
+func (s *Service) CheckSettings(ctx context.Context, next *command.BackupSettings) (conflicts []string, _ error) {
+	namesKeep := next.Keep != ""
 	fillDefaults(next)
 	p, err := parseSettings(next)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	now, err := s.Backup(ctx)
 	if err != nil { // storing the settings will fail and report the cause
 		now.Settings, _ = s.settings()
 	}
-	if conflict := s.conflict(ctx, &p, now.Settings); conflict != nil && !(conflict.Overridable && next.Override) {
-		return fmt.Errorf("%w; %s", conflict, conflict.Remedy())
+	conflict := s.conflict(ctx, &p, now.Settings)
+	if conflict != nil && !conflict.Overridable {
+		return nil, fmt.Errorf("%w; %s", conflict, conflict.Remedy())
+	}
+	next.Override = next.Override || conflict != nil
+	// An override also lets the writer take the location, so a shorter retention gets one only if the location is ours.
+	isOurs := now.Journal != nil && now.Journal.Problem == "" && now.Settings != nil && now.Settings.To == next.To
+	if conflict != nil && namesKeep && isOurs {
+		p.Keep = math.MaxInt64
+		conflict = s.conflict(ctx, &p, now.Settings)
+	}
+	if conflict != nil {
+		conflicts = append(conflicts, conflict.Error())
 	}
 	// A new Updated time restarts the writer and its check. Keep the old time if the settings are
 	// unchanged and the last check succeeded.
@@ -89,7 +102,7 @@ func (s *Service) CheckSettings(ctx context.Context, next *command.BackupSetting
 	if was := now.Settings; was != nil && !next.Override && checkPassed && sameSettings(*was, *next) {
 		*next = *was
 	}
-	return nil
+	return conflicts, nil
 }
 
 // conflict compares p with the manifest at its location and with the current settings, which may be

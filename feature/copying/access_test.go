@@ -17,7 +17,7 @@ func TestJobs_ExposeKeysOnlyWithConfirmation(t *testing.T) {
 	} {
 		clitest.WantLine(t, line+target, 1, "--allow expose")
 	}
-	clitest.WantLine(t, "copy send a/ --dry-run --to "+target, 0, "expose:")
+	clitest.WantLine(t, "copy send a/ --dry-run --to "+target, 1, "expose:")
 	clitest.Run(t, "", "kv", "get", "a/k", "--http-addr", target).WantResult(t, 1)
 	clitest.SucceedLines(t, "copy send a/ --allow expose --to "+target, "kv get a/k --http-addr "+target)
 }

@@ -93,7 +93,7 @@ func TestJobs_GuardATargetWhoseSourceWasRebuilt(t *testing.T) {
 }
 
 func TestJobs_NeedTheirEffectsAllowed(t *testing.T) {
-	clitest.StartInDirWithACLs(t, "secret/k", "one/a", "many/a", "many/b", "many/c", "more/a", "more/b", "more/c", "kept/a", "app/a", "apple/a")
+	clitest.StartInDirWithACLs(t, "secret/k", "one/a", "many/b", "many/c", "more/b", "more/c", "kept/a", "app/a", "apple/a")
 	clitest.Run(t, `key_prefix "public/" {policy="read"}`, "acl", "policy", "put", "public", "-")
 	clitest.SucceedLines(t, "acl token update anonymous --policy public --allow expose", "kv put --ttl 1h ttl/a 1")
 	for line, kind := range map[string]string{
@@ -105,7 +105,7 @@ func TestJobs_NeedTheirEffectsAllowed(t *testing.T) {
 		"copy send ttl/ --to here/kept/ --mode overwrite":   "lifetime",
 	} {
 		before := clitest.SucceedLines(t, "kv tree")
-		clitest.WantLine(t, line+" --dry-run", 0, kind+":")
+		clitest.WantLine(t, line+" --dry-run", 1, kind+":")
 		clitest.WantLine(t, line+" --yes", 1, "--allow "+kind)
 		if after := clitest.SucceedLines(t, "kv tree"); after != before {
 			t.Errorf("%s has changed the keys to %s", line, after)

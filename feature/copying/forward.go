@@ -51,19 +51,33 @@ func forwardable(c command.Command) (w forwardedWrite, ok bool) {
 	return w, false
 }
 
+// forwardingMirror returns the mirror that forwards c, or nil.
+func (a *api) forwardingMirror(x *http.Exchange, c command.Command) (forwardedWrite, *command.Mirror) {
+	w, ok := forwardable(c)
+	if !ok || x.Root() != "" {
+		return w, nil
+	}
+	all, _ := a.mirrors(x, command.ReadOptions{Mode: command.ReadConsistent})
+	if i := slices.IndexFunc(all, func(m remotecopy.Owned) bool { return m.Forward && m.Contains(w.Key) }); i >= 0 {
+		return w, &all[i].Mirror
+	}
+	return w, nil
+}
+
+// Forwards reports whether Forward would send c to another cluster.
+func (a *api) Forwards(x *http.Exchange, c command.Command) bool {
+	_, m := a.forwardingMirror(x, c)
+	return m != nil
+}
+
 // Forward handles a write that was rejected because its key is a read-only mirror. It sends the
 // write to the cluster that owns the key. It returns the original error if the mirror does not
 // forward writes or this write cannot be forwarded.
 // The client's token must allow the write in both clusters.
 func (a *api) Forward(x *http.Exchange, c command.Command, rejection error) error {
-	w, ok := forwardable(c)
+	w, m := a.forwardingMirror(x, c)
 	once := x.Request.Header.Get("Idempotency-Key")
-	if !ok || x.Root() != "" || strings.Count(once, forwardMark) >= forwardHops {
-		return rejection
-	}
-	all, _ := a.mirrors(x, command.ReadOptions{Mode: command.ReadConsistent})
-	i := slices.IndexFunc(all, func(m remotecopy.Owned) bool { return m.Forward && m.Contains(w.Key) })
-	if i < 0 {
+	if m == nil || strings.Count(once, forwardMark) >= forwardHops {
 		return rejection
 	}
 	if err := a.checkNeedsNoJournal(x, c, rejection); err != nil {
@@ -72,7 +86,7 @@ func (a *api) Forward(x *http.Exchange, c command.Command, rejection error) erro
 	if !strings.HasPrefix(once, forwardMark) {
 		once = fmt.Sprintf("%x", sha256.Sum256([]byte(cmp.Or(once, rand.Text()))))
 	}
-	if err := a.writeAtOwner(x, &all[i].Mirror, &w, forwardMark+once); err != nil {
+	if err := a.writeAtOwner(x, m, &w, forwardMark+once); err != nil {
 		return err
 	}
 	if !a.awaitEcho(x, &w) {

@@ -88,7 +88,7 @@ func TestEffects_RenamingIsAMassDeleteOnlyIfNoNameRemains(t *testing.T) {
 		for pairs, status := range map[string]int{
 			"a=x newb=two newc=z":      0,
 			"a=edited newb=two newc=z": 0,
-			"a=x newb=x newc=x":        1, // equal values are no renaming
+			"a=x newb=x newc=x":        0,
 			"newa=x newb=two newc=z":   1,
 			"newa=x newb=two newc=new": 1,
 		} {

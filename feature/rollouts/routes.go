@@ -118,7 +118,7 @@ func (a api) start(x *http.Exchange, q rollout.Request) (any, error) {
 		return nil, err
 	}
 	if q.Changes() {
-		if err := a.review(x, &q); err != nil {
+		if err := a.review(x, q); err != nil {
 			return nil, err
 		}
 	}
@@ -145,18 +145,15 @@ func checkLayers(x *http.Exchange, spec command.RolloutSpec) error {
 	return err
 }
 
-// review reviews the start of a rollout. It sets Force if the request accepts the hazards that need it.
-func (a api) review(x *http.Exchange, q *rollout.Request) error {
+// review reviews the start of a rollout.
+func (a api) review(x *http.Exchange, q rollout.Request) error {
 	return x.Review(func(p *command.Plan) error {
 		r, err := a.ask(x, rollout.Request{Action: rollout.Plan, Author: q.Author, Spec: q.Spec, Limited: q.Limited})
 		if r.Discards != "" {
 			p.Add(command.Effect{Kind: command.EffectOverwrite, Summary: "values that no rollout has written are deleted or overwritten: " + r.Discards})
 		}
-		if x.AsksForEffects() { // otherwise the leader refuses the hazards
-			for _, hazard := range r.Hazards {
-				p.Add(command.Effect{Kind: command.EffectMassDelete, Summary: hazard})
-				q.Spec.Force = true
-			}
+		for _, hazard := range r.Hazards {
+			p.Add(command.Effect{Kind: command.EffectMassDelete, Summary: hazard})
 		}
 		return err
 	}, http.KindsIf(q.Spec.Force, command.EffectOverwrite, command.EffectMassDelete)...)

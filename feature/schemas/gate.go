@@ -30,15 +30,13 @@ func (g *Gate) Admit(ctx context.Context, w node.Write) (node.Write, node.Hold, 
 	if err != nil {
 		return w, nil, err
 	}
-	if err = (validation{g.State, schemas}).checkWrite(ctx, &w); err == nil {
+	violations, err := validation{g.State, schemas}.checkWrite(ctx, &w)
+	if err == nil && len(violations) == 0 {
 		return w, unlocker(unlock), nil
 	}
 	unlock()
-	if v, ok := err.(*command.Violation); ok {
-		if g.HasResultOf(w.Once) { // a repetition writes nothing, and must get the original result
-			return w, nil, nil
-		}
-		err = node.Refuse(v.Unwrap())
+	if err == nil && !g.HasResultOf(w.Once) { // a repetition writes nothing, and must get the original result
+		err = node.Refuse(violations...)
 	}
 	return w, nil, err
 }

@@ -18,34 +18,49 @@ type validation struct {
 	schemas *valueschema.Set
 }
 
-// checkWrite returns a *command.Violation for the first invalid operation or document of w. It amends increments, and
+// checkWrite returns the first invalid operation or document of w, or all of them in a dry run. It amends increments, and
 // releases without a value, so that they cannot store an invalid value.
-func (va validation) checkWrite(ctx context.Context, w *node.Write) error {
+func (va validation) checkWrite(ctx context.Context, w *node.Write) (violations []error, _ error) {
 	ctx = provenance.WithAuthor(ctx, w.Author)
+	var failure error
+	stops := func(err error) bool {
+		v, invalid := err.(*command.Violation)
+		if !invalid {
+			failure = err
+			return err != nil
+		}
+		violations = append(violations, v.Unwrap())
+		return w.DryRun == nil || len(violations) == command.MaxRefusals
+	}
 	amended := map[int]command.TxnOp{}
 	for i, op := range command.ValidatedOps(w.Command) {
 		if !va.schemas.Covers(op.Key) && !va.schemas.InDocument(op.Key) {
 			continue
 		}
-		if changed, err := va.checkOp(ctx, w.Command, i, &op); err != nil {
-			return err
-		} else if changed {
+		if changed, err := va.checkOp(ctx, w.Command, i, &op); stops(err) {
+			return violations, failure
+		} else if changed && w.DryRun == nil {
 			amended[i] = op
 		}
 	}
 	if err := amend(w, amended); err != nil || !va.schemas.ChangesDocuments(w.Command) {
-		return err
+		return violations, err
 	}
 	view, err := va.state.View()
 	if err != nil {
-		return err
+		return nil, err
 	}
 	documents, err := va.schemas.DocumentsAfter(view, w.Command)
 	view.Close()
-	if err != nil {
-		return err
+	if stops(err) {
+		return violations, failure
 	}
-	return va.schemas.ValidateDocuments(ctx, documents...)
+	for _, d := range documents {
+		if stops(va.schemas.ValidateDocuments(ctx, d)) {
+			break
+		}
+	}
+	return violations, failure
 }
 
 // checkOp validates op, which is operation i of c, and reports whether it has changed op.

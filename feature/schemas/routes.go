@@ -22,8 +22,6 @@ const maxTotalBytes = command.MaxSchemas * http.MaxSettingBody
 type Upstream interface {
 	// ValidateValues has a member validate values, and reports whether a schema may apply under prefix.
 	ValidateValues(ctx context.Context, prefix string, values []command.KV) (hasSchemas bool, err error)
-	// ValidateWrite has a member validate the values and documents that c would store.
-	ValidateWrite(ctx context.Context, c command.Command) error
 }
 
 type api struct {

@@ -74,7 +74,7 @@ func TestValidate_AtAnEdgeCoversWhatTheSiteMayWrite(t *testing.T) {
 	clitest.SucceedLines(t, "schema set c/ --format int", "sites set edge --prefix c/ --write-prefix c/own/")
 	sync := "kv sync --dry-run --http-addr " + join(t, leader, "edge").Config.HTTP + " " + clitest.DirWith(t, map[string]string{"k": strings.Repeat("x", 500_000)})
 	clitest.WantLine(t, sync+" c/own/", 1, `"c/own/k": the value is not`)
-	clitest.WantLine(t, sync+" c/other/", 0, "not validated")
+	clitest.WantLine(t, sync+" c/other/", 1, "may not change")
 }
 
 func TestSchemas_StopAPipeOrACopyAtAnEdgeBeforeItsFirstWrite(t *testing.T) {

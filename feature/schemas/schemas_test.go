@@ -62,7 +62,7 @@ func TestSchemas_SkipOnlyInvalidKeysOfARecoveryOrSend(t *testing.T) {
 			clitest.StartInDirWithACLs(t)
 			clitest.SucceedLines(t, "kv put c/a x", "kv put c/b 1", "snapshot save s.snap", "kv mv --recurse c/ from/", "schema set c/ --format json")
 			clitest.EditFile(t, "aside", `{"revision":90,"op":"put","key":"c/a","value":"eA=="}`+"\n"+`{"revision":91,"op":"put","key":"c/b","value":"MQ=="}`)
-			clitest.WantLine(t, line+" --dry-run", 0, "line 1, column 1")
+			clitest.WantLine(t, line+" --dry-run", 1, "line 1, column 1")
 			clitest.WantLine(t, line+" --yes", 1, "line 1, column 1")
 			clitest.SucceedLines(t, "kv get c/b", "kv get from/a", "schema check c/")
 		})

@@ -98,20 +98,6 @@ func (a *api) Copy(x *http.Exchange, req *command.CopyRequest, after string) err
 	return err
 }
 
-// Write implements http.Validator.
-func (a *api) Write(x *http.Exchange, c command.Command) error {
-	c = command.WithRoot(c, x.Root())
-	for key := range command.NamedKeys(c) {
-		if err := x.Need(acl.Read, acl.Key, key); err != nil {
-			return err
-		}
-	}
-	if a.server.IsEdge() {
-		return a.upstream.ValidateWrite(x.Context(), c)
-	}
-	return a.compiled.ValidateWrite(chargedTo(x), a.server.Unguarded(), c)
-}
-
 // validateValue validates a value at the client's expense. The key is relative to the token's root.
 func validateValue(x *http.Exchange, schemas *valueschema.Set, key string, value []byte) error {
 	return renamed(schemas.Validate(chargedTo(x), x.Root()+key, value), key)

@@ -1,14 +1,11 @@
 package security
 
 import (
-	"strings"
-
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http"
 )
 
-// changeGrants is ChangeSettings for a change of a token, or of a record that gives it rights. If the request asks neither
-// for effects nor for force, the hazards are logged, because Consul's clients cannot confirm them.
+// changeGrants is ChangeSettings for a change of a token, or of a record that gives it rights. It reviews the change.
 func (s *Service) changeGrants(x *http.Exchange, change func(v command.View) (*command.SettingsChange, error)) (uint64, error) {
 	return s.changeLogins(x, new([]string), change)
 }
@@ -19,8 +16,7 @@ func (s *Service) changeLogins(x *http.Exchange, hazards *[]string, change func(
 	if err != nil {
 		return 0, err
 	}
-	var warning string
-	at, err := x.ChangeSettings(x.Store, maxACLAttempts, func(v command.View) (*command.SettingsChange, error) {
+	return x.ChangeSettings(x.Store, maxACLAttempts, func(v command.View) (*command.SettingsChange, error) {
 		c, err := change(v)
 		if err == nil && c != nil {
 			err = x.Review(func(p *command.Plan) error {
@@ -30,14 +26,6 @@ func (s *Service) changeLogins(x *http.Exchange, hazards *[]string, change func(
 				return s.api.Tokens().Effects(v, c, p)
 			}, http.KindsIf(force, command.EffectExpose)...)
 		}
-		if err != nil || force || x.AsksForEffects() {
-			return c, err
-		}
-		warning = strings.Join(s.api.Tokens().Review(v, c), "; ")
-		return c, nil
+		return c, err
 	})
-	if err == nil && warning != "" {
-		x.Log().Warn("a change of ACLs may grant more than intended", "because", warning)
-	}
-	return at, err
 }

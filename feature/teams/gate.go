@@ -93,6 +93,7 @@ func (g *gate) reserve(ctx context.Context, w *node.Write) (node.Hold, error) {
 	}
 	quotas := g.hourlyQuotas()
 	claim := g.estimate(w, quotas)
+	claim.DryRun = w.DryRun != nil
 	if claim.Owner == 0 && !quotas.Any() {
 		return nil, nil
 	}
@@ -108,9 +109,12 @@ func (g *gate) reserve(ctx context.Context, w *node.Write) (node.Hold, error) {
 		} else if renewal.EveryPut(g.state, w.Command, keepsOrGivesUp) {
 			claim.Hourly = fair.Pool[string]{}
 		}
-		if displaces, refusal = g.ledger.Reserve(&claim, quotas); refusal != nil {
+		if displaces, refusal = g.ledger.Reserve(&claim, quotas); refusal != nil && !(claim.DryRun && accounting.IsWriteDelayed(refusal)) {
 			return nil, refusal
 		}
+	}
+	if claim.DryRun {
+		return nil, nil
 	}
 	if displaces && w.Adds && !g.awaitHistory(ctx, w) {
 		g.ledger.Settle(&claim)

@@ -12,7 +12,7 @@ import (
 
 // Effects adds the effects of c to p. They name tokens, so the caller must be allowed to read ACLs.
 func (r *Resolver) Effects(v command.View, c *command.SettingsChange, p *command.Plan) (err error) {
-	for _, hazard := range r.Review(v, c) {
+	for _, hazard := range r.hazards(v, c) {
 		p.Add(command.Effect{Kind: command.EffectExpose, Summary: hazard})
 	}
 	w := review{resolver: r, before: v, after: changedRecords{v, c.Changes}}
@@ -59,7 +59,7 @@ func (r *Resolver) unexpiredTokens(records Records) ([]*Token, error) {
 // noteLastManagers notes the tokens that manage ACLs, if none does after the change.
 func (w *review) noteLastManagers(p *command.Plan) {
 	var lost command.Plan
-	tokens, _ := w.resolver.unexpiredTokens(w.before) // as in Review
+	tokens, _ := w.resolver.unexpiredTokens(w.before) // as in hazards
 	for _, t := range tokens {
 		if managesACLs(w.grantsOf(w.after, t.Secret)) {
 			return

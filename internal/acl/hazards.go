@@ -11,9 +11,9 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Review returns a sentence for each way in which c grants more than its author probably meant. It skips the
+// hazards returns a sentence for each way in which c grants more than its author probably meant. It skips the
 // records in v that it cannot read, so that they can still be replaced.
-func (r *Resolver) Review(v command.View, c *command.SettingsChange) []string {
+func (r *Resolver) hazards(v command.View, c *command.SettingsChange) []string {
 	w := review{resolver: r, before: v, after: changedRecords{v, c.Changes}}
 	anonymous := Hash(AnonymousSecret)
 	if managesACLs(w.grantsOf(w.after, anonymous)) && !managesACLs(w.grantsOf(v, anonymous)) {
@@ -327,19 +327,12 @@ func (w *review) checkPolicy(id string) {
 			w.warn(`the deny rule for %q protects only keys with a literal "*" in their name (write key_prefix %q)`, r.Name, prefix)
 		case r.Access == Deny && endsSegment && !slices.ContainsFunc(rules, isPrefixRule):
 			w.warn("the deny rule key %q does not protect the keys under that prefix (write key_prefix %[1]q)", r.Name)
-		case r.Access != Deny && r.Prefix && !endsSegment:
-			w.warn("besides %q, the prefix %q also matches %q", r.Name+"/", r.Name, cmp.Or(siblingOf(w.before, r.Name), r.Name+"2/key"))
+		case r.Access != Deny && r.Prefix:
+			if key := command.Neighbour(w.before, r.Name); key != "" {
+				w.warn("besides %q, the prefix %q also matches %q", r.Name+"/", r.Name, key)
+			}
 		}
 	}
-}
-
-// siblingOf returns a key such as "apple/x" that a prefix such as "app" matches besides the keys under
-// "app/", or "" if there is none.
-func siblingOf(v command.View, prefix string) string {
-	if key := firstKey(v, prefix, prefix); !strings.HasPrefix(key, prefix+"/") {
-		return key
-	}
-	return firstKey(v, prefix, prefix+"/\xff")
 }
 
 // checkBindingRule warns if the change of the named setting widens the access of all logins of an auth method.
@@ -375,13 +368,10 @@ func (w *review) boundBy(b *BindingRule) grants {
 }
 
 // AnonymousManages reports whether a client without a token may manage ACLs.
-func AnonymousManages(v command.View) bool {
-	w := review{resolver: &Resolver{}, before: v}
-	return managesACLs(w.grantsOf(v, Hash(AnonymousSecret)))
-}
+func AnonymousManages(v command.View) bool { return Manages(v, Hash(AnonymousSecret)) }
 
-// firstKey returns the first key under prefix that follows after, or "" if there is none or it cannot be read.
-func firstKey(v command.View, prefix, after string) (found string) {
-	_ = v.ScanKeys(prefix, after, func(key string, _ uint64) bool { found = strings.Clone(key); return false })
-	return found
+// Manages reports whether the token whose secret has the given hash exists, and may manage ACLs.
+func Manages(v command.View, hash string) bool {
+	w := review{resolver: &Resolver{}, before: v}
+	return managesACLs(w.grantsOf(v, hash))
 }

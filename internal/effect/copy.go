@@ -3,7 +3,6 @@ package effect
 import (
 	"bytes"
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -22,6 +21,7 @@ func (r *Renaming) Copy(v command.View, req command.CopyRequest) (p command.Plan
 
 	renamed := r.tally(&p)
 	renamed.publishes = !req.Recurse && !r.Move
+	ambiguous := r.Move && req.Recurse && command.Neighbour(v, req.From) != ""
 	var value []byte
 	add := func(rec command.Record) bool {
 		key := strings.Clone(rec.Key)
@@ -38,9 +38,8 @@ func (r *Renaming) Copy(v command.View, req command.CopyRequest) (p command.Plan
 		}
 
 		name := key[len(req.From):]
-		outsideFolder := req.From != "" && !strings.HasSuffix(req.From, "/") && name != "" && name[0] != '/'
-		if r.Move && outsideFolder {
-			p.Note(command.EffectMassDelete, fmt.Sprintf("the prefix %q also matches keys outside %q, which are moved", req.From, req.From+"/"), key)
+		if ambiguous {
+			NoteNeighbour(&p, req.From, key)
 		}
 
 		var old command.Record

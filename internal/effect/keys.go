@@ -178,7 +178,7 @@ func (b *bulk) isFromHere(key string) (bool, error) {
 	return rec.ModifyRevision != 0, err
 }
 
-// prune adds an effect if the pruned keys are more than half of those under prefix.
+// prune adds an effect if fewer than half as many keys remain under prefix.
 func (b *bulk) prune(prefix string, pruned int) error {
 	if pruned <= 0 {
 		return nil
@@ -215,21 +215,19 @@ func (b *bulk) change(k command.BulkKey, old command.Record) error {
 	if k.Delete && b.source.Partial {
 		b.plan.Note(command.EffectMassDelete, "keys are deleted because an incomplete source lacks them", k.Key)
 	}
-	if summary := b.mismatch(k.Delete); summary != "" {
+	if summary := b.mismatch(); summary != "" {
 		b.plan.Note(command.EffectMismatch, summary, k.Key)
 	}
 	return nil
 }
 
 // mismatch says why the source is no basis for replacing or deleting a key, or returns "".
-func (b *bulk) mismatch(deletes bool) string {
+func (b *bulk) mismatch() string {
 	switch {
 	case b.foreign:
 		return "data from another cluster, " + command.ShortID(b.source.Cluster) + ", replaces or deletes keys"
 	case b.rerooted:
 		return "data from another root prefix replaces or deletes keys"
-	case deletes && b.renamed:
-		return "keys are deleted because a source from another prefix lacks them"
 	}
 	return ""
 }

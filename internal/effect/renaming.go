@@ -238,6 +238,8 @@ func (t *tally) compare(key, copied string, entitled bool, target target) (findi
 	}
 
 	for site, held := range t.sites {
+		// A target under a site's own prefix, such as shops/shop-17/, states which site gets the keys.
+		named := slices.ContainsFunc(held, func(own string) bool { return strings.HasPrefix(t.To, own) && strings.Contains("/"+own, "/"+site+"/") })
 		if t.isAnonymous() {
 			site = someSites
 			if !entitled {
@@ -245,7 +247,7 @@ func (t *tally) compare(key, copied string, entitled bool, target target) (findi
 			}
 		}
 		before, after := held.Covers(key), held.Covers(copied)
-		note(after && !before && target == created, reachesSites, site)
+		note(after && !before && target == created && !named, reachesSites, site)
 		note(t.Move && before && !after, leavesSites, site)
 	}
 

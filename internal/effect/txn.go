@@ -57,15 +57,19 @@ func deleteTree(p *command.Plan, v command.View, prefix string, own map[string]b
 		}
 		return true
 	})
-	if err != nil || prefix == "" || strings.HasSuffix(prefix, "/") {
+	if err != nil || command.Neighbour(v, prefix) == "" {
 		return unlessUnknown(err)
 	}
-	folder := prefix + "/"
-	summary := fmt.Sprintf("the prefix %q also matches keys outside %q, which are deleted", prefix, folder)
 	return unlessUnknown(v.ScanKeys(prefix, "", func(key string, _ uint64) bool {
-		if key != prefix && !strings.HasPrefix(key, folder) {
-			p.Note(command.EffectMassDelete, summary, strings.Clone(key))
-		}
+		NoteNeighbour(p, prefix, key)
 		return true
 	}))
+}
+
+// NoteNeighbour adds the effect of deleting key, if command.IsNeighbour holds for it.
+func NoteNeighbour(p *command.Plan, prefix, key string) {
+	if command.IsNeighbour(prefix, key) {
+		summary := fmt.Sprintf("the prefix %q also matches keys outside %q, which are removed too", prefix, prefix+"/")
+		p.Note(command.EffectMassDelete, summary, strings.Clone(key))
+	}
 }

@@ -87,6 +87,8 @@ type Write struct {
 	Restore   string // the ID of the restore that the write commits, if any
 	Restricts bool   // the write changes a restriction that a restore must not undo
 
+	DryRun *command.DryRun // set if the write is only tried, and must not be submitted
+
 	// SchemaVersion identifies the schemas against which the write was validated. It is 0 if none can apply.
 	SchemaVersion uint64
 }

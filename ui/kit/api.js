@@ -7,7 +7,7 @@ import { pause } from "./dom.js";
 export class Refusal extends Error {
   constructor(status, { error, reason, message, hint, oldest, plan }) {
     super(message || `The node responded with status ${status}.`);
-    Object.assign(this, { status, code: error, reason, hint, oldest, plan });
+    Object.assign(this, { status, code: error, reason, hint, oldest, plan: error === "unconfirmed" ? plan : undefined });
   }
 }
 

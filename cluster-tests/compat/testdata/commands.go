@@ -27,7 +27,7 @@ func printCommandTree(path string, cmd *cobra.Command) {
 	fmt.Println("command", path)
 	cmd.InitDefaultHelpFlag() // also adds the inherited flags
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		if f.Hidden && f.Name != "yes" { // the manual shows it, although it may have no effect
+		if f.Hidden && f.Name != "yes" && f.Name != "allow" { // the manual shows them, although they may have no effect
 			return
 		}
 		kind := strings.TrimSuffix(f.Value.Type(), "64")

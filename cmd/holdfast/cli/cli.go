@@ -37,6 +37,7 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/consistency"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/proctree"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/review"
 	"github.com/holdfast-db/holdfast/internal/util/termsafe"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -57,7 +58,7 @@ func Main() int {
 }
 
 // Execute runs one command line and returns its exit status. It prints a failure to errs as one
-// line with the cause and the remedy, or as a JSON object with --json.
+// line with the cause and the remedy, or as a JSON object with --json. A dry run may have several.
 func Execute(ctx context.Context, args []string, in io.Reader, out, errs io.Writer, run agentcmd.Runner) int {
 	// All output is escaped, because any message may quote a user's text. See cliutil.DataOutput
 	// for the exception.
@@ -69,23 +70,37 @@ func Execute(ctx context.Context, args []string, in io.Reader, out, errs io.Writ
 	root.SetOut(out)
 	root.SetErr(errs)
 	addBuiltins(root)
+	var doubts []error
 	cmd, normalized, err := normalizeArgs(root, args)
 	if err == nil {
+		ctx = context.WithValue(ctx, cliutil.DoubtsKey{}, &doubts)
+		acceptYes(cmd)
 		parseNumbersAsDecimal(cmd)
 		recordRepeats(cmd)
 		root.SetArgs(append([]string{}, normalized...)) // cobra would replace nil with os.Args
 		cmd, err = root.ExecuteContextC(context.WithValue(ctx, cliutil.ArgsKey{}, slices.Clone(args)))
 	}
-	if err == nil {
+	if err != nil {
+		doubts = append(doubts, err)
+	}
+	for _, err := range doubts {
+		report(cmd, args, errs, err)
+	}
+	if len(doubts) == 0 {
 		return 0
 	}
+	return cliutil.ExitStatus(doubts[0])
+}
+
+// report prints a failure.
+func report(cmd *cobra.Command, args []string, errs io.Writer, err error) {
 	if errors.Is(err, cliutil.ErrNo) {
-		return cliutil.ExitStatus(err)
+		return
 	}
 	if cmd != nil && cmd.Name() == "agent" {
 		err = agentcmd.ReportFailure(err)
 	}
-	err = consistency.SuggestStale(cmd, err)
+	err = review.AsRefusal(cmd, consistency.SuggestStale(cmd, err))
 	if wantsJSON(cmd, args) {
 		_ = json.NewEncoder(errs).Encode(cliutil.NewErrorReport(err))
 	} else {
@@ -96,7 +111,6 @@ func Execute(ctx context.Context, args []string, in io.Reader, out, errs io.Writ
 		}
 		_, _ = fmt.Fprintln(errs, "holdfast:", withoutProgramName(cliutil.Explain(err)))
 	}
-	return cliutil.ExitStatus(err)
 }
 
 // withoutProgramName removes "holdfast" from the start of a message about a command, because the

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -23,23 +22,6 @@ func TestKVList_FailsIfACLsHideAllKeys(t *testing.T) {
 		clitest.WantLine(t, line+other, 1, "token")
 	}
 	clitest.Run(t, "", strings.Fields("kv list web/none/"+other)...).WantOutput(t, "")
-}
-
-func TestRestore_WarnsBeforeDeletingMostKeys(t *testing.T) {
-	clitest.StartBootstrapped(t)
-	file := filepath.Join(t.TempDir(), "app.snap")
-	clitest.Run(t, "", "kv", "put", "app/a", "1")
-	clitest.Run(t, "", "snapshot", "save", file)
-	clitest.Run(t, "", "kv", "put", "other/a", "1")
-	if r := clitest.Run(t, "", "snapshot", "restore", file, "--dry-run"); r.Status != 0 || r.Err != "" {
-		t.Errorf("half of the keys: %+v", r)
-	}
-	clitest.Run(t, "", "kv", "put", "other/b", "1")
-	for _, args := range [][]string{{"snapshot", "restore", file, "--dry-run"}, {"restore", "--from", file, "--dry-run"}} {
-		if r := clitest.Run(t, "", args...); r.Status != 0 || !strings.Contains(r.Err, "mass-delete:") {
-			t.Errorf("%v: %+v", args, r)
-		}
-	}
 }
 
 func TestACLTokenCreate_PointsToPolicyList(t *testing.T) {

@@ -34,6 +34,14 @@ func parseNumbersAsDecimal(cmd *cobra.Command) {
 	})
 }
 
+// acceptYes adds a hidden --yes to a command that has no question of its own, because scripts pass that flag to every change.
+func acceptYes(cmd *cobra.Command) {
+	if cmd.Flags().Lookup("yes") == nil && !cliutil.OnlyGroups(cmd) {
+		cmd.Flags().Bool("yes", false, "has no effect")
+		cmd.Flags().Lookup("yes").Hidden = true
+	}
+}
+
 // selectingFlags are the flags that name a command's target or a condition. A user who repeats one
 // means both values, so the command must not succeed with only the last. For all other flags, the
 // last value overrides the earlier ones.
@@ -107,7 +115,7 @@ func rejectEmptyFlags(cmd *cobra.Command) (err error) {
 		case flagsThatMayBeEmpty.has(cmd, f.Name), flagsWithOwnEmptyCheck.has(cmd, f.Name):
 		case !flagsThatClearSettings.has(cmd, f.Name):
 			err = problem.New("set a value, or remove the flag", "--%s is empty", f.Name)
-		case !cliutil.AllSet(cmd, "allow-empty") && !cliutil.AllSet(cmd, "dry-run"):
+		case !cliutil.AllSet(cmd, "allow-empty"):
 			err = problem.New("check for an unset shell variable, or confirm with --allow-empty", "--%s is empty, which clears the setting", f.Name)
 		}
 	})

@@ -30,7 +30,7 @@ var declaredCommands = map[string]commandFlags{
 	"kv get":          {args: []string{"a"}},
 	"kv list":         {args: []string{"a"}, unobservable: "keys"}, // the default
 	"kv put":          {args: []string{"a", "v"}},
-	"kv delete":       {args: []string{"a"}},
+	"kv delete":       {args: []string{"a"}, unobservable: "yes"},
 	"kv history":      {args: []string{"a"}},
 	"kv watch":        {args: []string{"a"}, unobservable: "all"},                       // needs an empty prefix
 	"kv export":       {args: []string{"a"}, unobservable: "all allow-empty"},           // needs an empty prefix

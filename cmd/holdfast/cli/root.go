@@ -98,7 +98,7 @@ func prepareFlags(cmd *cobra.Command, _ []string) error {
 	}
 	warnAboutZone(cmd)
 	warnOfVisibleSecrets(cmd)
-	return checkTokenFiles(cmd)
+	return nil
 }
 
 // warnAboutZone tells the user that times are printed in UTC if the local time zone is invalid. JSON output and the

@@ -9,20 +9,15 @@ import (
 	"github.com/holdfast-db/holdfast/feature/security/pki"
 )
 
-func TestSecretFile_IsNotQuotedSentOrReplacedByMistake(t *testing.T) {
+func TestSecretFile_IsNotQuotedInAnError(t *testing.T) {
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t))
 	clitest.WantLine(t, "kv put app/a 1", 0, "")
 	secret := pki.NewSecret()
 	for _, text := range []string{secret, secret + "\r\n# old\r\n" + pki.NewSecret() + "\r\n", "AGE-SECRET-KEY-1" + secret + "\n"} {
 		t.Chdir(clitest.DirWith(t, map[string]string{"file": text}))
 		for line, want := range map[string]string{
-			"acl policy put p file":                            "was not sent",
-			"copy send app/ --to here/b/ --keys file":          "may be a secret",
-			"copy send app/ --to here/b/ --to-token-file file": "looks like",
-			"login --method m --bearer-token-file file":        "looks like",
-			"kv sync . new/":                                   "looks like",
-			"kv export app/ -o file":                           "was not replaced",
-			"kv render app/ -o file":                           "was not replaced",
+			"acl policy put p file":                   "was not sent",
+			"copy send app/ --to here/b/ --keys file": "may be a secret",
 		} {
 			if r := clitest.WantLine(t, line, 1, want); strings.Contains(fmt.Sprint(r), secret) {
 				t.Errorf("%s printed the secret", line)

@@ -42,8 +42,7 @@ func ParseRecipients(keys []string) (all Recipients, err error) {
 		}
 		all = append(all, r[0])
 	}
-	_, err = all.encrypt(io.Discard) // some key types cannot be combined
-	return all, err
+	return all, nil
 }
 
 // ReadIdentities reads a file of secret keys in the format of age-keygen. It returns no keys if
@@ -121,14 +120,25 @@ func (c *Catalog) EncryptedSince(now time.Time) time.Time {
 	return now
 }
 
-// NewKey generates an age key pair.
+// NewKey generates a post-quantum age key pair.
 func NewKey() (secret, public string, err error) {
-	//lint:ignore SA1019 A post-quantum key cannot be combined with the X25519 recipients that a backup has.
-	id, err := age.GenerateX25519Identity()
+	id, err := age.GenerateHybridIdentity()
 	if err != nil {
 		return "", "", err
 	}
 	return id.String(), id.Recipient().String(), nil
+}
+
+// PublicKeyOf returns the public key of a secret age key, or "" if that is invalid.
+func PublicKeyOf(secret string) string {
+	if id, err := age.ParseHybridIdentity(secret); err == nil {
+		return id.Recipient().String()
+	}
+	// Existing backups have X25519 keys.
+	if id, err := age.ParseX25519Identity(secret); err == nil {
+		return id.Recipient().String()
+	}
+	return ""
 }
 
 // markerName returns the name of the marker file which records that base is encrypted for exactly
@@ -150,8 +160,16 @@ func (r Recipients) encrypt(w io.Writer) (io.WriteCloser, error) {
 	if len(r) == 0 {
 		return plain{w}, nil
 	}
-	return age.Encrypt(w, r...)
+	mixable := make([]age.Recipient, len(r))
+	for i, key := range r {
+		mixable[i] = unlabelled{key}
+	}
+	return age.Encrypt(w, mixable...)
 }
+
+// unlabelled hides the label with which age keeps a post-quantum key apart from an X25519 key. A backup that has
+// the older kind must be able to get a second key.
+type unlabelled struct{ age.Recipient }
 
 type plain struct{ io.Writer }
 

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/effect"
@@ -63,13 +62,15 @@ func (t *Task) Effects(ctx context.Context, p *command.Plan, planKeys KeyPlanner
 
 // targetEffects finds the effects of a task at one of its targets.
 type targetEffects struct {
-	plan     *command.Plan
-	task     Task
-	target   command.Endpoint
-	from, to Info
-	file     *File
-	deleted  command.Plan // becomes an effect if it covers most of the target
-	clears   bool         // an empty source deletes the keys, which the spec must state with AllowEmpty
+	plan       *command.Plan
+	task       Task
+	target     command.Endpoint
+	from, to   Info
+	file       *File
+	deleted    command.Plan // becomes an effect if it covers too much of the target
+	created    int
+	neighbours command.Plan // becomes an effect if the prefix names a folder
+	clears     bool         // an empty source deletes the keys, which the spec must state with AllowEmpty
 }
 
 // ofStores finds the effects that do not depend on keys.
@@ -161,39 +162,63 @@ func (e *targetEffects) ofPreview(ctx context.Context, from *Snapshot) (err erro
 	}
 	preview := e.task
 	preview.Spec, preview.Counter = PreviewOf(&e.task.Spec), &Counter{Each: e.ofResult}
-	var balance effect.Balance
-	preview.previewed = func(p pair) {
-		if p.from == nil {
-			balance.Delete(p.to.Sum[:])
-		} else if p.to == nil {
-			balance.Create(p.from.Sum[:])
-		}
-	}
-	if err := preview.preview(ctx, from, e.from, []Info{e.to}); err != nil || e.clears || len(e.deleted.Effects) == 0 {
+	if err := preview.preview(ctx, from, e.from, []Info{e.to}); err != nil {
 		return err
 	}
-	// The deletes are a mass delete if most values are lost, or if no name remains.
-	most, err := hasFewerKeys(ctx, e.task.To[0], max(2*balance.Lost(), e.deleted.Effects[0].Count+1))
-	if most {
-		e.plan.Merge(e.deleted)
+	// A deletion at the source was reviewed there, so only a source that has none of the target's keys is in doubt.
+	// A file has had no such review.
+	if !e.clears && len(e.deleted.Effects) > 0 {
+		limit := e.deleted.Effects[0].Count + 1
+		if e.file != nil {
+			limit = max(limit, 2*(e.deleted.Effects[0].Count-e.created))
+		}
+		var most bool
+		if most, err = hasFewerKeys(ctx, e.task.To[0], limit); most {
+			e.plan.Merge(e.deleted)
+		}
+	}
+	if err != nil || len(e.neighbours.Effects) == 0 {
+		return err
+	}
+	deletesAt := e.task.To[0]
+	if e.task.Spec.Mode == command.ModeMove {
+		deletesAt = e.task.From
+	}
+	named, err := namesFolder(ctx, deletesAt)
+	if named {
+		e.plan.Merge(e.neighbours)
 	}
 	return err
 }
 
+// namesFolder reports whether the prefix of a store is the whole name of a key or a folder; see command.Neighbour.
+func namesFolder(ctx context.Context, store Store) (named bool, err error) {
+	err = eachName(ctx, store, func(name string) bool {
+		named = name == "" || name[0] == '/'
+		return !named && name < "/"
+	})
+	return named, err
+}
+
 // hasFewerKeys reports whether a store has fewer than n keys.
 func hasFewerKeys(ctx context.Context, store Store, n int) (bool, error) {
+	err := eachName(ctx, store, func(string) bool { n--; return n > 0 })
+	return n > 0 && err == nil, err
+}
+
+// eachName calls fn with the names of a store's keys, in order, until it returns false.
+func eachName(ctx context.Context, store Store, fn func(name string) bool) error {
 	s, err := store.Snapshot(ctx, SnapshotOptions{Live: true})
 	if err != nil {
-		return false, err
+		return err
 	}
 	defer s.Close()
-	for l := (listing{s: s}); !l.ended && n > 0; l.items = nil {
-		if err := l.fill(ctx); err != nil {
-			return false, err
+	for l := (listing{s: s}); !l.ended; l.items = nil {
+		if err := l.fill(ctx); err != nil || slices.ContainsFunc(l.items, func(it Item) bool { return !fn(it.Key) }) {
+			return err
 		}
-		n -= len(l.items)
 	}
-	return n > 0, nil
+	return nil
 }
 
 // effectOfReason maps the reasons of a preview to the effects on existing keys.
@@ -219,7 +244,10 @@ func (e *targetEffects) ofResult(k command.KeyResult) {
 	case k.Is(command.ReasonMayEndWithSession) && spec.Kind == command.JobSend && !spec.AllowPermanent:
 		e.plan.Note(command.EffectLifetime, permanentCopies, spec.From.Prefix+k.Key)
 	case k.Is(command.ReasonWouldMove) && len(spec.Keys) == 0:
-		e.ofDeleteUnder(spec.From.Prefix, k.Key)
+		effect.NoteNeighbour(&e.neighbours, spec.From.Prefix, spec.From.Prefix+k.Key)
+	}
+	if k.Outcome == command.OutcomeDifferent && k.To == nil {
+		e.created++
 	}
 	if k.Outcome != command.OutcomeDifferent || k.To == nil {
 		return
@@ -233,9 +261,9 @@ func (e *targetEffects) ofResult(k command.KeyResult) {
 	}
 	switch {
 	case k.From == nil:
-		e.deleted.Note(command.EffectMassDelete, fmt.Sprintf("most keys at %v are deleted", e.target), name)
+		e.deleted.Note(command.EffectMassDelete, fmt.Sprintf("most or all keys at %v are deleted", e.target), name)
 		if spec.Prunes() {
-			e.ofDeleteUnder(e.target.Prefix, k.Key)
+			effect.NoteNeighbour(&e.neighbours, e.target.Prefix, name)
 		}
 	case e.target.System != "" || spec.Kind == command.JobMirror:
 	case k.To.TTL == "" && k.From.TTL != "":
@@ -246,10 +274,3 @@ func (e *targetEffects) ofResult(k command.KeyResult) {
 }
 
 const permanentCopies = "keys may end with their session or lease, but their copies are permanent"
-
-// ofDeleteUnder reports the deletion of a key such as "apple" under a prefix such as "app".
-func (e *targetEffects) ofDeleteUnder(prefix, rest string) {
-	if prefix != "" && rest != "" && !strings.HasSuffix(prefix, "/") && !strings.HasPrefix(rest, "/") {
-		e.plan.Note(command.EffectMassDelete, fmt.Sprintf("the prefix %q also matches keys outside %q, which are deleted", prefix, prefix+"/"), prefix+rest)
-	}
-}

@@ -28,7 +28,7 @@ type File struct {
 // ofFile finds the effects of a file that do not depend on the target's keys.
 func (e *targetEffects) ofFile() {
 	f, spec := e.file, &e.task.Spec
-	if f.Truncated {
+	if f.Truncated && f.Cluster != "" { // Without the first record, which has the origin, the file is a selection.
 		e.plan.Add(command.Effect{Kind: command.EffectOverwrite, Summary: "the file is truncated"})
 	}
 	root := cmp.Or(strings.TrimSuffix(e.to.Scope.Prefix, e.target.Prefix), "/")

@@ -20,8 +20,6 @@ type Task struct {
 	Known   Identities
 
 	switched bool // a comparison accepts that the target lacks the keys that end with their session
-	// previewed, unless nil, gets each difference that a preview would resolve.
-	previewed func(pair)
 }
 
 // UseRetry wraps the task's stores so that all their calls go through retry.

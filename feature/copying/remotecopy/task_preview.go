@@ -90,9 +90,6 @@ func (t *Task) previewPair(rules equality, target int, p pair, doubt command.Rea
 	if violation != "" && r.Outcome == command.OutcomeDifferent {
 		r.Outcome, r.Detail, r.Reason = command.OutcomeRefused, violation, ""
 	}
-	if t.previewed != nil && r.Outcome == command.OutcomeDifferent {
-		t.previewed(p)
-	}
 	t.Counter.add(r, 0)
 }
 

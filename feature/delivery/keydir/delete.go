@@ -74,10 +74,7 @@ func (p *pass) deleteClaimed(name string) {
 }
 
 func (p *pass) deleteFile(name string) {
-	err := p.protect(name, nil)
-	if err == nil {
-		err = p.remove(name)
-	}
+	err := p.remove(name)
 	p.check(name, err)
 	if err == nil {
 		p.Deleted = append(p.Deleted, name)

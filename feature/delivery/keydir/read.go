@@ -16,7 +16,7 @@ import (
 
 // These limits stop a mistyped path, such as a home directory, from filling the memory.
 const (
-	maxFileSize  = 32 << 20 // the highest limit on values that a node can have
+	maxFileSize  = command.MaxValue
 	maxTotalSize = 256 << 20
 	maxFiles     = 100_000
 )

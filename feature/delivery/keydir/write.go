@@ -32,9 +32,8 @@ type Writer struct {
 	Warn func(message string)
 	// Confirm is atomicfile.Options.Confirm.
 	Confirm func(hazard string) error
-	// Protect, unless nil, is called before a regular file that this Writer has not written is replaced with
-	// next, or deleted, in which case next is nil. If it returns an error, the file is kept and listed as failed.
-	Protect func(name string, next []byte) error
+	// Replaces, unless nil, is called before a regular file that this Writer has not written is replaced with next.
+	Replaces func(name string, next []byte)
 	// Pulled, unless nil, reports whether a Writer with another manifest has written the named file, and it is unmodified.
 	Pulled func(name string) bool
 	// Manifest is maintained by Write, and saved in Store unless that is nil. The caller that reads it must call Settle.
@@ -98,11 +97,11 @@ func (w *Writer) Write() (*Result, error) {
 // Plan returns what Write would do.
 func (w *Writer) Plan() (*Result, error) { return w.newPass(true).run() }
 
-// Trial is like Plan, but examines all files, does not call Protect, and uses the argument instead of Prune.
+// Trial is like Plan, but examines all files, does not call Replaces, and uses the argument instead of Prune.
 func (w *Writer) Trial(prune bool) (*Result, error) {
 	w.init()
 	trial := *w
-	trial.Examine, trial.Prune, trial.Protect = true, prune, nil
+	trial.Examine, trial.Prune, trial.Replaces = true, prune, nil
 	defer func() { w.Others = trial.Others }()
 	return trial.Plan()
 }
@@ -262,10 +261,8 @@ func (p *pass) update(name string) (err error) {
 		return nil
 	case old.Size() > 0 && p.isSpared(name) && !slices.Contains(p.replaceable(f), p.SumOf(name)):
 		return errLocalFile
-	default:
-		if err := p.protect(name, f.value); err != nil {
-			return err
-		}
+	case p.Replaces != nil && old.Mode().IsRegular() && !p.isUnmodified(name):
+		p.Replaces(name, f.value)
 	}
 	if p.dryRun {
 		p.count(f)
@@ -311,17 +308,6 @@ func (p *pass) isCurrent(f pendingFile, info fs.FileInfo) bool {
 		return false
 	}
 	return p.cache.holds(f.name, info, f.sum, func(flag int) (*os.File, error) { return f.in.OpenFile(path.Base(f.name), flag, 0) })
-}
-
-// protect calls Protect if it applies to the named file.
-func (p *pass) protect(name string, next []byte) error {
-	if p.Protect == nil {
-		return nil
-	}
-	if info, _ := p.root.Lstat(name); info == nil || !info.Mode().IsRegular() || p.isUnmodified(name) {
-		return nil
-	}
-	return p.Protect(name, next)
 }
 
 // isUnmodified reports whether the named file is as a Writer has left it.

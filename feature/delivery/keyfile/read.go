@@ -115,25 +115,6 @@ func ReadKeys(f *os.File, names foreign.Names, add func(remotecopy.Item) error) 
 	return Info{IsExport: true}, nil
 }
 
-// HasKeys reports whether path is a readable export or snapshot file with at least one key.
-func HasKeys(path string) bool {
-	_, found := FindKeyInFile(path, func(string) bool { return true })
-	return found
-}
-
-// FindKeyInFile is like FindKey, if path is a readable regular file.
-func FindKeyInFile(path string, matches func(string) bool) (key string, found bool) {
-	if info, err := os.Stat(path); path == "-" || err != nil || !info.Mode().IsRegular() {
-		return "", false
-	}
-	f, err := os.Open(path)
-	if err != nil {
-		return "", false
-	}
-	defer func() { _ = f.Close() }()
-	return FindKey(f, foreign.Names{}, matches)
-}
-
 // FindKey returns the first matching key of an export or snapshot file.
 func FindKey(f *os.File, names foreign.Names, matches func(string) bool) (key string, found bool) {
 	_, _ = ReadKeys(f, names, func(it remotecopy.Item) error {

@@ -35,41 +35,33 @@ func (c *Contents) Add(p client.Pair) {
 	c.sum += maphash.Comparable(contentsSeed, record{p.Key, p.TTL, maphash.Bytes(contentsSeed, p.Value), p.Flags})
 }
 
-// PlanReplacement returns the effects of replacing the export in file with one that has the contents after.
-func PlanReplacement(file io.Reader, previous, next command.BulkSource, after Contents) (plan command.Plan) {
+// WhyKeep says what the export in file has that its replacement, with the contents after, lacks. It completes "it ...",
+// or returns "".
+func WhyKeep(file io.Reader, previous, next command.BulkSource, after Contents) string {
 	var before Contents
 	for p, err := range ParsePairs(file) {
-		if err != nil {
-			break
+		switch {
+		case err != nil:
+			return "is not a complete export"
+		case !strings.HasPrefix(p.Key, next.Prefix):
+			return fmt.Sprintf("has keys outside %q", next.Prefix)
 		}
 		before.Add(p)
-		if !strings.HasPrefix(p.Key, next.Prefix) {
-			plan.Note(command.EffectMismatch, fmt.Sprintf("the previous file has keys outside %q", next.Prefix), p.Key)
-		}
-	}
-	if before.keys == 0 {
-		return plan
-	}
-	add := func(kind command.EffectKind, format string, args ...any) {
-		plan.Add(command.Effect{Kind: kind, Summary: "the previous file " + fmt.Sprintf(format, args...)})
 	}
 	switch {
-	case previous.Cluster == "" || next.Cluster == "":
-	case previous.Cluster != next.Cluster:
-		add(command.EffectMismatch, "is an export of cluster %s, but this is cluster %s", previous.Cluster, next.Cluster)
-	case previous.Root != "" && next.Root != "" && previous.Root != next.Root &&
-		strings.TrimLeft(previous.Root+previous.Prefix, "/") != strings.TrimLeft(next.Root+next.Prefix, "/"):
-		add(command.EffectMismatch, "comes from the root prefix %q, but this token has %q", previous.Root, next.Root)
-	case next.Revision != 0 && next.Revision < previous.Revision && before != after:
-		add(command.EffectOverwrite, "is newer (index %d) than its replacement (index %d)", previous.Revision, next.Revision)
+	case before.keys == 0 || before == after:
+	case previous.Cluster != "" && previous.Cluster != next.Cluster:
+		return "is an export of cluster " + command.ShortID(previous.Cluster)
+	case previous.Root != "" && next.Root != "" && previous.Root != next.Root:
+		return fmt.Sprintf("comes from the root prefix %q", previous.Root)
+	case next.Revision != 0 && next.Revision < previous.Revision:
+		return fmt.Sprintf("has the later index %d", previous.Revision)
+	case next.Partial && !previous.Partial:
+		return "is complete, and this export is partial"
+	case before.keys > 2*after.keys:
+		return fmt.Sprintf("has %d keys, and this export has %d", before.keys, after.keys)
 	}
-	if next.Partial && !previous.Partial {
-		add(command.EffectOverwrite, "is complete, but this export is partial")
-	}
-	if before.keys > 2*after.keys {
-		add(command.EffectMassDelete, "loses most of its keys: it has %d, and its replacement has %d", before.keys, after.keys)
-	}
-	return plan
+	return ""
 }
 
 // asideStart is how every line of a set-aside file begins.
@@ -91,7 +83,9 @@ func PlanImport(ctx context.Context, c *client.Client, file io.Reader, change co
 	changed := map[string]fingerprint{}
 	for p, err := range ParsePairs(in) {
 		if errors.Is(err, ErrTruncated) {
-			plan.Add(command.Effect{Kind: command.EffectOverwrite, Summary: err.Error()})
+			if change.Source.Cluster != "" { // Without the first record, which has the origin, the input is a selection.
+				plan.Add(command.Effect{Kind: command.EffectOverwrite, Summary: err.Error()})
+			}
 			break
 		}
 		records++

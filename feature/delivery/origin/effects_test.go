@@ -32,8 +32,6 @@ func TestKVFiles_EffectsNeedAllow(t *testing.T) {
 		{"kv pull @ d; kv put @/a 2", "kv sync d @", "overwrite"},
 		{"kv pull @ d; kv delete @/b", "kv sync d @", "overwrite"},
 		{"kv render @ -o f.json; kv put @/a 2", "kv load f.json @", "overwrite"},
-		{"kv pull @ d; kv put @x/a 2; kv put @x/c 2", "kv sync --prune d @x", "mismatch"},
-		{"kv pull @ d; kv put @x/a 2", "kv pull @x d", "mismatch"},
 		{"kv put @/c 1", "kv sync --prune d @", "mass-delete"},
 		{"kv put --ttl 1h @x/a 1", "kv sync d @x", "lifetime"},
 	} {
@@ -41,7 +39,7 @@ func TestKVFiles_EffectsNeedAllow(t *testing.T) {
 			t.Chdir(clitest.DirWith(t, map[string]string{"d/a": "1"}))
 			fill := strings.NewReplacer("@", fmt.Sprint("p", i)).Replace
 			clitest.SucceedLines(t, strings.Split(fill("kv put @/a 1; kv put @/b 1; "+c.steps), "; ")...)
-			clitest.WantLine(t, fill(c.line)+" --dry-run", 0, c.kind)
+			clitest.WantLine(t, fill(c.line)+" --dry-run", 1, c.kind)
 			clitest.WantLine(t, fill(c.line), 1, "--allow "+c.kind)
 			clitest.WantNoWarning(t, fill(c.line)+" --allow "+c.kind)
 		})

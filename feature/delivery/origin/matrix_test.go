@@ -19,7 +19,7 @@ var fileCommands = [...]string{
 }
 
 // originMatrix has a row for each state of the files, with the steps that lead to it. A cell is the kind of effect
-// that the command must accept, "force" for --force, or "-" if it needs no flag.
+// that the command must accept, or "-" if it needs no flag.
 var originMatrix = []struct{ state, steps, cells string }{
 	{"current", "fetch @", "- - - - - - -"},
 	{"edited", "fetch @; edit 2", "- - - - - - -"},
@@ -30,13 +30,13 @@ var originMatrix = []struct{ state, steps, cells string }{
 	{"key deleted, fetched again", "fetch @; kv delete @/a; fetch @", "- - - overwrite overwrite - -"},
 	{"rolled back", "fetch @; edit bad; store; kv put @/a 1", "- - - overwrite overwrite overwrite overwrite"},
 	{"rolled back and corrected", "fetch @; edit bad; store; kv put @/a 1; edit good", "- - - - - - -"},
-	{"other prefix", "kv cp --recurse @/ @x/; kv put @x/a 2; fetch @x", "force force force - - - -"},
-	{"other prefix, stored before", "kv cp --recurse @/ @x/; fetch @x; store; kv put @x/a 2; fetch @x", "force force force - - - -"},
-	{"left by other prefix", "kv put @x/only 1; kv pull @x d; fetch @", "- force - - - - -"},
-	{"shared with other prefix", "fetch @; kv put @x/only 1; kv pull @x d; kv put @/a 2", "- force - - - overwrite overwrite"},
-	{"nested other prefix", "fetch @; kv put @x/a 1; kv pull @x d/x", "- force - - - - -"},
+	{"other prefix", "kv cp --recurse @/ @x/; kv put @x/a 2; fetch @x", "- - - - - - -"},
+	{"other prefix, stored before", "kv cp --recurse @/ @x/; fetch @x; store; kv put @x/a 2; fetch @x", "- - - - - - -"},
+	{"left by other prefix", "kv put @x/only 1; kv pull @x d; fetch @", "- - - - - - -"},
+	{"shared with other prefix", "fetch @; kv put @x/only 1; kv pull @x d; kv put @/a 2", "- - - - - overwrite overwrite"},
+	{"nested other prefix", "fetch @; kv put @x/a 1; kv pull @x d/x", "- - - - - - -"},
 	{"nested same prefix", "fetch @; kv pull @/sub d/sub; kv put @/sub/a 2", "- - - overwrite overwrite overwrite overwrite"},
-	{"other cluster", "fetch @ OTHER; kv put @/a 2", "force force force mismatch mismatch mismatch mismatch"},
+	{"other cluster", "fetch @ OTHER; kv put @/a 2", "mismatch mismatch mismatch mismatch mismatch mismatch mismatch"},
 	{"other cluster, copied", "fetch @ OTHER; copy; kv put @/a 2", "- - - - - - -"},
 	{"copied", "fetch @; copy; kv put @/a 2", "- - - - - - -"},
 }
@@ -83,9 +83,11 @@ func TestOrigin_GuardsEachCommandInEachState(t *testing.T) {
 				prepareFiles(t, row.steps, command, prefix, other)
 				line := strings.ReplaceAll(command, "@", prefix)
 				if flag != "-" {
-					clitest.SucceedLines(t, strings.Replace(line+" --dry-run", "-o f.yaml --dry-run", "", 1))
-					clitest.WantLine(t, line, 1, "--allow ")
-					line += strings.Replace(" --allow "+flag, "allow force", "force", 1)
+					if !strings.HasPrefix(line, "kv render") { // It has no dry run.
+						clitest.WantLine(t, line+" --dry-run", 1, "--allow "+flag)
+					}
+					clitest.WantLine(t, line, 1, "--allow "+flag)
+					line += " --allow " + flag
 				}
 				clitest.SucceedLines(t, line)
 			})
@@ -95,18 +97,11 @@ func TestOrigin_GuardsEachCommandInEachState(t *testing.T) {
 			t.Run(row.state+"/"+command+" --watch", func(t *testing.T) {
 				prefix += "w"
 				prepareFiles(t, row.steps, command, prefix, other)
-				exists := func() bool {
-					return clitest.FileEquals("d/only", []byte("1")) || clitest.FileEquals("d/x/a", []byte("1"))
-				}
-				existed := exists()
 				clitest.StartProcess(t, strings.Fields(strings.ReplaceAll(command, "@", prefix)+" --watch")...).Await("warning")
 				clitest.SucceedLines(t, "kv put "+prefix+"/c followed")
 				clitest.Eventually(t, "the watch writes", func() bool {
 					return strings.Contains(string(cliutil.FileHead("d/c"))+string(cliutil.FileHead("f.yaml")), "followed")
 				})
-				if existed != exists() {
-					t.Error("the watch has deleted the file of another prefix")
-				}
 			})
 		}
 	}
@@ -128,11 +123,10 @@ func TestOrigin_ProtectsSecretsInDocumentsAndPublicFiles(t *testing.T) {
 	clitest.WantNoWarning(t, "kv put app/A rotated", "kv pull app/ .")
 }
 
-func TestKVFiles_ReportSessionsAndLeftovers(t *testing.T) {
+func TestKVFiles_ReportLeftoversButNotSessions(t *testing.T) {
 	clitest.StartInDirWithKeys(t, "app/a")
 	clitest.AcquireKeyAt(t, os.Getenv("HOLDFAST_HTTP_ADDR"), clitest.SucceedLines(t, "session create --behavior delete"), "app/held", "1")
-	clitest.WantLine(t, "kv render app/", 0, "session")
-	clitest.WantLine(t, "kv pull app/ d", 0, "session")
+	clitest.WantNoWarning(t, "kv render app/", "kv pull app/ d")
 	clitest.SucceedLines(t, "kv delete app/a", "kv put app/n 1")
 	clitest.WantLine(t, "kv pull app/ d", 0, "--prune would delete: a")
 }

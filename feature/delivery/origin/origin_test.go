@@ -18,12 +18,11 @@ func TestOrigin_LimitsARepairToTheExportedPrefix(t *testing.T) {
 }
 
 func TestOrigin_KeepsKeysThatTheFilesNeverHeld(t *testing.T) {
-	clitest.StartInDirWithKeys(t, "p/a p/b p/c p/e u/a u/db u/db/host s/a s/b s/c")
-	clitest.SucceedLines(t, "kv pull --exclude e p/ excluded", "kv pull p/ d", "kv render p/ -o f.yaml", "kv pull s/ s")
+	clitest.StartInDirWithKeys(t, "p/a p/b p/c p/e u/a u/db u/db/host")
+	clitest.SucceedLines(t, "kv pull --exclude e p/ excluded", "kv pull p/ d", "kv render p/ -o f.yaml")
 	clitest.WantLine(t, "kv sync --prune --yes excluded p/", 1, "p/e")
 	clitest.WantLine(t, "kv pull u/ u", 1, "could not be updated")
 	clitest.WantLine(t, "kv sync --prune --yes u u/", 1, "u/db")
-	clitest.WantLine(t, "kv pull --prune --yes s/ d", 1, `was pulled from "p/"`)
 
 	clitest.EditFile(t, "d/b", "edited")
 	clitest.WantNoWarning(t, "kv put p/new 1", "kv sync d p/")
@@ -62,11 +61,9 @@ func TestTxn_MayGiveATTLThatItStates(t *testing.T) {
 	clitest.WantNoWarning(t, "kv incr --ttl 1h new", "kv put --ttl 1h newer 1", "kv delete k", "txn set")
 }
 
-func TestSecrets_AreNotLoadedOrPrintedToPublicFiles(t *testing.T) {
+func TestSecrets_AreNotPrintedToPublicFiles(t *testing.T) {
 	long.Skip(t)
 	clitest.StartInDirWithKeys(t, "app/a")
-	clitest.EditFile(t, "t.json", `{"AccessorID":"a","SecretID":"d209870b-c380-404b-b4e7-f38723b65051"}`)
-	clitest.WantLine(t, "kv load t.json app/", 1, "a saved token")
 	backup := t.TempDir()
 	clitest.SucceedLines(t, "backup set --to "+backup, "kv put app/a 2 --journaled backup --wait 1m", "backup off --yes --allow weaken-backup")
 	clitest.RedirectLine(t, "backup journal print --json "+backup, "f")

@@ -42,8 +42,10 @@ func TestOrigin_IncludesTheRootOfTheToken(t *testing.T) {
 	clitest.StartInDirWithACLs(t, "app/k", "b/app/k", "a/app/k")
 	a := " --token " + clitest.TokenFrom(t, "acl", "token", "create", "--write-prefix=a/", "--root=a/").SecretID
 	b := " --token " + clitest.TokenFrom(t, "acl", "token", "create", "--write-prefix=b/", "--root=b/").SecretID
+	clitest.WantNoWarning(t, "kv export app/ -o f.json"+b)
+	clitest.WantLine(t, "kv export app/ -o f.json"+a, 0, `because it comes from the root prefix "b/"`)
 	for _, line := range []string{
-		"kv export app/ -o f.json", "kv render app/ -o f.yaml", "kv pull app/ d", "kv pull --prune --yes app/ d",
+		"kv render app/ -o f.yaml", "kv pull app/ d", "kv pull --prune --yes app/ d",
 		"kv load f.yaml app/", "kv sync d app/", "kv import f.json", "copy compare f.json here --prefix app/ --repair a-to-b --yes",
 	} {
 		clitest.WantNoWarning(t, line+a, line+a)
@@ -61,8 +63,7 @@ func TestOrigin_IncludesTheRootOfTheToken(t *testing.T) {
 
 func TestMessages_NameTheMistake(t *testing.T) {
 	clitest.StartInDirWithACLs(t, "app/a", "other/a")
-	clitest.SucceedLines(t, "snapshot save f.snap", "sites set shop --read-only --history-age 10m")
-	clitest.WantLine(t, "kv export app/ -o f.snap", 1, "looks like a snapshot")
+	clitest.SucceedLines(t, "sites set shop --read-only --history-age 10m")
 	clitest.WantLine(t, "kv history app/a --since 2020-01-02T00:00:00Z --until 2020-01-01T00:00:00Z", 1, "--since is later")
 	clitest.WantLine(t, "sites set shop --history-age 0", 1, "--history-age= --allow expose")
 	clitest.WantLine(t, "sites set shop --history-age= --allow expose", 0, "")

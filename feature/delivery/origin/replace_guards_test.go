@@ -34,7 +34,7 @@ func TestLogin_KeepsATokenThatNoLoginCreated(t *testing.T) {
 func TestKVExport_KeepsANewerFile(t *testing.T) {
 	clitest.StartBootstrapped(t)
 	t.Chdir(t.TempDir())
-	for status, value := range []string{"1", "2"} { // Equal contents lose nothing.
+	for value, kept := range map[string]string{"1": "!kept", "2": "kept the previous file"} { // Equal contents lose nothing.
 		clitest.Succeed(t, "kv", "put", "a/k", "1")
 		clitest.Succeed(t, "kv", "export", "a/", "-o", "f")
 		o := origin.At("f")
@@ -44,9 +44,8 @@ func TestKVExport_KeepsANewerFile(t *testing.T) {
 		o.Revision += 100
 		o.WriteAt("f")
 		clitest.Succeed(t, "kv", "put", "a/k", value)
-		clitest.WantParts(t, clitest.Run(t, "", "kv", "export", "a/", "-o", "f"), status)
+		clitest.WantParts(t, clitest.Run(t, "", "kv", "export", "a/", "-o", "f"), 0, kept)
 	}
-	clitest.Succeed(t, "kv", "export", "a/", "-o", "f", "--allow=overwrite")
 }
 
 func TestRestore_KeepsANewerSnapshotFile(t *testing.T) {
@@ -56,7 +55,7 @@ func TestRestore_KeepsANewerSnapshotFile(t *testing.T) {
 		clitest.Succeed(t, "kv", "put", "k", name)
 		clitest.Succeed(t, "snapshot", "save", name)
 	}
-	clitest.WantParts(t, clitest.Run(t, "", "restore", "--from=old", "-o", "new"), 1, "is newer")
+	clitest.WantParts(t, clitest.Run(t, "", "restore", "--from=old", "-o", "new"), 0, "kept the previous file as new.previous-")
 	clitest.Succeed(t, "snapshot", "save", "old")
 }
 
@@ -71,23 +70,13 @@ func TestKVPull_ObjectsToReplacingASymbolicLink(t *testing.T) {
 	clitest.Succeed(t, "kv", "pull", "a/", "d", "--force")
 }
 
-func TestLogin_GuardsAnUnrelatedFile(t *testing.T) {
-	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		fmt.Fprint(w, `{"SecretID":"new@shop-1","ExpirationTime":"2030-01-01T00:00:00Z"}`)
-	}))
-	defer node.Close()
-	t.Chdir(clitest.DirWith(t, map[string]string{"jwt": "jwt", "config": `{"port":1}`, "empty": "\n"}))
-	login := "login --http-addr " + node.URL + " --method=m --bearer-token-file=jwt --token-sink-file="
-	clitest.WantLine(t, login+"config", 1, "other than a token")
-	clitest.WantNoWarning(t, login+"empty", login+"new", login+"new")
-}
-
-func TestRestore_GuardsDeletingMostOfAPrefix(t *testing.T) {
+func TestRestore_GuardsDeletingAllOfAPrefix(t *testing.T) {
 	clitest.StartInDirWithACLs(t, "app/a")
 	clitest.SucceedLines(t, "snapshot save s")
 	for i := range 20 {
 		clitest.SucceedLines(t, fmt.Sprintf("kv put app/%d 1", i))
 	}
+	clitest.SucceedLines(t, "restore --from s --prefix app/ --dry-run", "kv delete app/a")
 	clitest.WantLine(t, "restore --from s --prefix app/ --yes", 1, "mass-delete")
 	clitest.SucceedLines(t, "restore --from s --prefix app/ --yes --all")
 }

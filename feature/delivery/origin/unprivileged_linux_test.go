@@ -27,7 +27,7 @@ func TestGuards_NoticeMissingFilePermissions(t *testing.T) {
 	clitest.StartInDirWithACLs(t, "app/a")
 	clitest.SucceedLines(t, "snapshot save unreadable", "kv render app/ --mode 0644 -o foreign.yaml")
 	asOtherUser(t, func() {
-		clitest.WantLine(t, "kv export app/ -o unreadable", 0, "could not check")
+		clitest.WantLine(t, "kv export app/ -o unreadable", 0, "because it cannot be read")
 		clitest.SucceedLines(t, "kv render app/ --mode 0400 -o read-only.json")
 	})
 	if info, err := os.Stat("read-only.json"); err != nil || info.Mode() != 0o400 || origin.At("read-only.json").Revision == 0 {

@@ -15,10 +15,9 @@ import (
 // CheckSize returns an error if the plan is too large for a deploy.
 func (p *Plan) CheckSize() error { return new(p.request()).CheckSize(p.source.Prefix) }
 
-// Apply makes the changes in one revision, and updates the origin of the files. It returns [client.ErrPrefixChanged]
-// if a key on which the plan depends has changed since the listing, or any key that the source does not exclude
-// since Options.CAS.
-func (p *Plan) Apply(ctx context.Context, opts ...client.WriteOption) (meta client.Meta, err error) {
+// Send makes the changes in one revision. It returns [client.ErrPrefixChanged] if a key on which the plan depends has
+// changed since the listing, or any key that the source does not exclude since Options.CAS.
+func (p *Plan) Send(ctx context.Context, opts ...client.WriteOption) (meta client.Meta, err error) {
 	if len(p.Changes) > 0 {
 		opts = append(opts, client.Once())
 	}
@@ -26,10 +25,16 @@ func (p *Plan) Apply(ctx context.Context, opts ...client.WriteOption) (meta clie
 		request := p.request()
 		request.Ignore = p.ignored()
 		opts = append(opts, client.CAS(*cmp.Or(p.options.CAS, &p.revision)), client.IgnoreChanges(p.source.Patterns()...))
-		meta, err = p.client.Deploy(ctx, p.source.Prefix, request, opts...)
+		return p.client.Deploy(ctx, p.source.Prefix, request, opts...)
 	} else if len(opts) > 0 {
-		meta, err = p.await(ctx, opts)
+		return p.await(ctx, opts)
 	}
+	return meta, nil
+}
+
+// Apply is like Send, and also updates the origin of the files.
+func (p *Plan) Apply(ctx context.Context, opts ...client.WriteOption) (client.Meta, error) {
+	meta, err := p.Send(ctx, opts...)
 	if err != nil && !errors.Is(err, command.ErrAwaitTimeout) && !errors.Is(err, command.ErrNotJournaled) {
 		return meta, err
 	}

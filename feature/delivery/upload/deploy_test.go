@@ -243,12 +243,12 @@ func TestDeploy_ObeysTheRulesOfOtherWrites(t *testing.T) {
 		w.Must(err)
 		n1.Put("team/", "")
 		for i := range 2 {
-			d = sets(fmt.Sprintf("k%d=1", i))
+			d = sets(fmt.Sprintf("k=1 k%d=1", i))
 			d.Prune = true
 			_, err = n1.As(rooted.SecretID).Deploy(w.Ctx, "", d)
 			w.Must(err)
 		}
-		if keys, _, err := c.Keys(w.Ctx, "team/", ""); fmt.Sprint(keys) != "[team/ team/k1]" {
+		if keys, _, err := c.Keys(w.Ctx, "team/", ""); fmt.Sprint(keys) != "[team/ team/k team/k1]" {
 			t.Errorf("the team has %v, %v", keys, err)
 		}
 

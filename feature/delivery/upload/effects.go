@@ -1,7 +1,6 @@
 package upload
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -15,7 +14,6 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/delivery/keysync"
 	"github.com/holdfast-db/holdfast/feature/delivery/origin"
-	"github.com/holdfast-db/holdfast/internal/effect"
 )
 
 // historyWait limits the wait for a past revision.
@@ -27,23 +25,13 @@ func (p *Plan) Effects(ctx context.Context) (all command.Plan, err error) {
 		return all, nil
 	}
 
-	var balance effect.Balance
-	for _, c := range p.Changes {
-		switch c.Action {
-		case keysync.Create:
-			balance.Create(c.New.Value)
-		case keysync.Delete:
-			balance.Delete(c.Old.Value)
-		}
-	}
-
 	for i, o := range p.parts {
 		change := command.BulkChange{Prefix: o.target, Source: p.sourceOf(ctx, o, &all)}
 		for _, c := range o.changes {
 			change.Keys = append(change.Keys, command.BulkKey{Key: c.Key, Delete: c.Action == keysync.Delete})
 		}
 		if i == 0 && p.options.Prune {
-			change.Pruned = balance.Lost()
+			change.Pruned = p.pruned - p.Count(keysync.Create)
 		}
 		if change.Renamed, err = p.renamedValues(ctx, o); err != nil {
 			return all, err
@@ -57,14 +45,12 @@ func (p *Plan) Effects(ctx context.Context) (all command.Plan, err error) {
 
 	// If no name remains, every reader loses its keys, even if their values only get new names.
 	kept := len(p.Unchanged) + p.Count(keysync.Update)
-	if n := p.Count(keysync.Delete); p.options.Prune && n > 0 && len(p.source.Records) > 0 && kept == 0 {
+	if n := p.pruned; n > 0 && len(p.source.Records) > 0 && kept == 0 {
 		all.Effects = slices.DeleteFunc(all.Effects, func(e command.Effect) bool { return e.Kind == command.EffectMassDelete })
 		summary := fmt.Sprintf("none of the keys under %q is in %s, so all of them are deleted", cmp.Or(p.source.Prefix, "/"), p.source.Name)
 		all.Add(command.Effect{Kind: command.EffectMassDelete, Summary: summary, Count: n})
 	}
-
-	err = p.addOwnToken(ctx, &all)
-	return all, err
+	return all, nil
 }
 
 // ask returns the effects that the server finds. A caller who may not write the keys can still preview the changes.
@@ -176,16 +162,4 @@ func withoutCommonName(from, to string) (_, _ string) {
 		return from, to
 	}
 	return strings.TrimSuffix(from, name), target
-}
-
-// addOwnToken adds an effect if the plan stores the secret of its own client.
-func (p *Plan) addOwnToken(ctx context.Context, all *command.Plan) error {
-	const shortest = 16 // A shorter secret could be part of a value by chance.
-	secret, err := p.client.Secret(ctx)
-	for _, c := range p.Changes {
-		if len(secret) >= shortest && bytes.Contains(c.New.Value, []byte(secret)) && !bytes.Contains(c.Old.Value, []byte(secret)) {
-			all.Note(command.EffectExpose, "values contain this command's own token", c.Key)
-		}
-	}
-	return err
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
@@ -34,6 +33,7 @@ type Plan struct {
 	revision uint64           // of the listing
 	listed   []command.Record // all keys under the prefix
 	stored   []command.Record // those that the source covers
+	pruned   int              // the deletes that Options.Prune causes, which leaves out the tail of a shorter list
 	parts    []*part          // the first one covers the whole prefix
 }
 
@@ -56,6 +56,11 @@ func NewPlan(ctx context.Context, c *client.Client, source Source, listed []comm
 	}
 	if p.Plan, err = keysync.NewPlan(source.Records, p.stored, rules); err != nil {
 		return nil, err
+	}
+	for _, c := range p.Changes {
+		if c.Action == keysync.Delete && !rules.Conflicts[c.Key] {
+			p.pruned++
+		}
 	}
 	p.parts = splitByOrigin(source, meta.ClusterID(), source.Prefix, p.Plan)
 	for _, part := range p.parts {
@@ -103,29 +108,4 @@ func (p *Plan) checkErasure(allowEmpty bool) error {
 		}
 	}
 	return nil
-}
-
-// Validate returns [command.ErrSchemaViolation] if a schema would reject the plan. It returns [command.ErrNotOnEdge] if
-// the node's site may not write all of its keys.
-func (p *Plan) Validate(ctx context.Context) error {
-	hasSchemas := false
-	err := p.client.ValidateValues(ctx, p.source.Prefix, func(yield func(string, []byte) bool) {
-		hasSchemas = true
-		for _, change := range p.Changes {
-			if change.Action != keysync.Delete && !yield(strings.TrimPrefix(change.Key, p.source.Prefix), change.New.Value) {
-				return
-			}
-		}
-	})
-	if err != nil || !hasSchemas || len(p.Changes) == 0 {
-		return err
-	}
-	_, err = client.DryRun(ctx, func(ctx context.Context) error { // Only a deploy's dry run covers documents.
-		_, err := p.client.Deploy(ctx, p.source.Prefix, p.request())
-		return err
-	})
-	if errors.Is(err, command.ErrForbidden) { // The node checks the right to write after the schemas.
-		return nil
-	}
-	return err
 }

@@ -25,7 +25,7 @@ func TestMove_AtAnEdgeHasItsEffectsOnOtherSites(t *testing.T) {
 		}{
 			{office, "hq/pay/", "config/pay/", "expose"},
 			{office, "hq/", "shops/", "none"},
-			{office, "hq/pay/", "shops/shop-2/", "expose"},
+			{office, "hq/pay/", "shops/shop-2/", "none"},
 			{office, "config/menu/", "hq/menu/", "withdraw"},
 			{office, "hq/pay/", "hq/salaries/", "none"},
 			{shop, "shops/shop-1/pins/", "config/pins/", "expose"},

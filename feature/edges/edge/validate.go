@@ -18,12 +18,6 @@ func (e *Edge) ValidateValues(ctx context.Context, prefix string, values []comma
 	}))
 }
 
-// ValidateWrite is like ValidateValues for a write that only sets and deletes keys. It also covers documents.
-func (e *Edge) ValidateWrite(ctx context.Context, c command.Command) error {
-	_, err := e.ask(ctx, protocol.Query{Kind: protocol.QueryValidate, Arg: string(bytesutil.MustJSON(protocol.Validation{Write: command.Append(nil, c)}))})
-	return err
-}
-
 // ReviewRenaming has a member find the effects of a copy or a move, because an edge lacks the rules for other sites and tokens.
 func (e *Edge) ReviewRenaming(ctx context.Context, q effect.Question) ([]effect.Verdict, error) {
 	return protocol.FromJSON[[]effect.Verdict](e.ask(ctx, protocol.Query{Kind: protocol.QueryRenaming, Arg: string(bytesutil.MustJSON(q))}))

@@ -252,7 +252,7 @@ func (er *Registry) admitWithoutKeys(m command.Member, p *command.SitePolicy, ha
 	if p.RestrictsMembers() {
 		flag = "--no-keys=false" // keeps the limits on writes
 	}
-	return command.ErrForbidden.With("site %s gets no keys, because of the site policy %q, but a %s would hold all keys; start %s with --role edge, or run holdfast sites set %[1]s %[5]s --allow expose",
+	return command.ErrForbidden.With("site %s gets no keys, because of the site policy %q, but a %s would hold all keys; start %s with --role edge, or run holdfast sites set %[1]s %[5]s",
 		m.Site, p.Site, m.Role, m.Name, flag)
 }
 

@@ -279,6 +279,4 @@ func Seconds(d time.Duration) float64 {
 type Validation struct {
 	Prefix string
 	Values []command.KV
-	// Write, if it is set, is an encoded command that takes the place of the other fields.
-	Write []byte `json:",omitempty"`
 }

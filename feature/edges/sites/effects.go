@@ -70,24 +70,13 @@ func (m *gainMeter) find(p *command.Plan) error {
 	return nil
 }
 
-// reviewSitePolicy reviews a change of a policy. A released client gets the refusals that it knows.
-func reviewSitePolicy(x *http.Exchange, m *gainMeter, plan policyPlan, force bool) error {
-	emptied := plan.Emptied()
-	switch {
-	case force || x.AsksForEffects():
-	case plan.NeedsForce:
-		return errWider("Invalid site policy", "force", plan.Wider...)
-	case emptied != nil:
-		return errEmptied("Invalid site policy", "force", emptied)
-	}
+// reviewSitePolicy reviews a change of a policy.
+func reviewSitePolicy(x *http.Exchange, m *gainMeter, force bool) error {
 	return x.Review(m.find, append(http.KindsIf(force && !m.missed, command.EffectExpose), http.KindsIf(force, command.EffectWithdraw)...)...)
 }
 
 // reviewLabels is like reviewSitePolicy for labels.
-func reviewLabels(x *http.Exchange, m *gainMeter, plan labelPlan, change command.LabelChange) error {
-	if plan.refusal != nil && !x.AsksForEffects() {
-		return plan.refusal
-	}
+func reviewLabels(x *http.Exchange, m *gainMeter, change command.LabelChange) error {
 	return x.Review(m.find, slices.Concat(
 		http.KindsIf(change.AllowWider, command.EffectExpose),
 		http.KindsIf(change.AllowNarrower || change.AllowEmpty, command.EffectWithdraw),

@@ -45,7 +45,7 @@ func putSiteLabels(x *http.Exchange) error {
 			if err != nil {
 				return plan, err
 			}
-			return plan, reviewLabels(x, meter, plan, change)
+			return plan, reviewLabels(x, meter, change)
 		})
 		if err != nil {
 			return err
@@ -73,8 +73,6 @@ type labelPlan struct {
 	guard    command.SettingChange
 	// changes holds the site's own policy if that follows the labels, and a keptrules.KeyChoice if the site gets other keys.
 	changes []command.SettingChange
-	// refusal is the released error for the first effect that the fields of the change do not accept.
-	refusal error
 }
 
 // planLabels applies a change to the labels of a site, and measures its effects.
@@ -96,7 +94,7 @@ func planLabels(meter *gainMeter, site string, change *command.LabelChange) (pla
 	if plan.Labels, err = change.Apply(old); err != nil {
 		return plan, http.BadRequest("Invalid labels: " + err.Error())
 	}
-	if err := plan.measureTokenLoss(meter, old, change.AllowTokenLoss); err != nil {
+	if err := plan.measureTokenLoss(meter, old); err != nil {
 		return plan, err
 	}
 
@@ -117,9 +115,6 @@ func planLabels(meter *gainMeter, site string, change *command.LabelChange) (pla
 	plan.changes = followerChanges(policies, after)
 	lifted := rules.liftedBy(writeRules{after, command.SiteLabels{site: plan.Labels}, rules.kept})
 	meter.noteWider(lifted...)
-	if len(lifted) > 0 && !change.AllowWider {
-		plan.refusal = cmp.Or(plan.refusal, errWider("Invalid labels", "AllowWider", lifted...))
-	}
 
 	was := policies.Select(site, old)
 	plan.Policy = after.Select(site, plan.Labels)
@@ -146,9 +141,10 @@ func planLabels(meter *gainMeter, site string, change *command.LabelChange) (pla
 		}
 	}
 
-	wider, gainErr := meter.measure(site, was, plan.Policy)
-	if wider != nil && !change.AllowWider {
-		plan.refusal = cmp.Or(plan.refusal, errWider("Invalid labels", "AllowWider", *wider))
+	beforeGains := len(meter.effects.Effects)
+	_, gainErr := meter.measure(site, was, plan.Policy)
+	if !meter.undoesNarrowing && statesPolicy(change, site, was, plan.Policy) {
+		meter.effects.Effects = meter.effects.Effects[:beforeGains]
 	}
 
 	hasEdges, edgesErr := http.SitesWithEdges(v)
@@ -157,14 +153,14 @@ func planLabels(meter *gainMeter, site string, change *command.LabelChange) (pla
 	}
 	loss, err := meter.measureLoss(site, was, plan.Policy)
 	if loss != nil {
-		plan.WithdrawnKeys, plan.refusal = loss.Keys, cmp.Or(plan.refusal, refuseLoss(loss, change))
+		plan.WithdrawnKeys = loss.Keys
 	}
 	return plan, err
 }
 
 // measureTokenLoss counts the tokens that the site accepts only with the labels old. It does not name them,
 // because the client may lack the right to list tokens.
-func (plan *labelPlan) measureTokenLoss(meter *gainMeter, old command.Labels, allowed bool) error {
+func (plan *labelPlan) measureTokenLoss(meter *gainMeter, old command.Labels) error {
 	site, next := plan.Site, plan.Labels
 	dropped := command.Labels{}
 	for key, value := range old {
@@ -186,10 +182,5 @@ func (plan *labelPlan) measureTokenLoss(meter *gainMeter, old command.Labels, al
 		return err
 	}
 	meter.effects.Note(command.EffectLockOut, fmt.Sprintf("without %s, sites reject %s that they accept now", dropped, units.Plural(lost, "token")), site)
-	if !allowed {
-		plan.refusal = http.BadRequest(fmt.Sprintf("Invalid labels: without %s, site %s would reject %s that it accepts now",
-			dropped, site, units.Plural(lost, "token"))).
-			Advise("give the site's clients other tokens first (holdfast acl token list), and repeat the change with --allow lock-out (AllowTokenLoss in the API)")
-	}
 	return nil
 }

@@ -2,7 +2,6 @@ package sites
 
 import (
 	"fmt"
-	nethttp "net/http"
 
 	"github.com/holdfast-db/holdfast/http"
 
@@ -32,7 +31,11 @@ func (m *gainMeter) measureLoss(site string, was, is *command.SitePolicy) (*comm
 	} else if loss.Keys == 0 {
 		return nil, nil
 	}
-	if stated := m.change.NamesKeys() && old.Covers(""); loss.Empty || !stated { // A site's first prefixes are meant to withdraw all other keys.
+	stated := m.change.NamesKeys() && old.Covers("") // A site's first prefixes are meant to withdraw all other keys.
+	if loss.Empty {
+		stated = m.change != nil && m.change.NoKeys != nil && m.change.Site != "*" // The default policy does not say which sites it reaches.
+	}
+	if !stated {
 		m.effects.Note(command.EffectWithdraw, summarizeLoss(site, was, is, old, next), site)
 	}
 	loss.Description = fmt.Sprintf("site %s would stop serving %s, because it would go from %s to %s",
@@ -59,24 +62,4 @@ func (m *gainMeter) planLosses(sites command.SiteLabels, before, after command.S
 		}
 	}
 	return losses, nil
-}
-
-// refuseLoss returns an error if a change of labels withdraws keys without permission.
-func refuseLoss(loss *command.NarrowerSite, change *command.LabelChange) error {
-	if loss.Empty && !change.AllowEmpty {
-		return errEmptied("Invalid labels", "AllowEmpty", loss)
-	}
-	if !change.AllowNarrower && !change.AllowEmpty {
-		return &http.Problem{
-			Status: nethttp.StatusConflict, Code: "unconfirmed", Text: loss.Description, HintInText: true,
-			Hint: "if that is intended, repeat the change with --allow withdraw (AllowNarrower in the API)",
-		}
-	}
-	return nil
-}
-
-// errEmptied returns the error for a change that takes all keys from a site without permission. The
-// argument override says how a client of the API gives it.
-func errEmptied(title, override string, loss *command.NarrowerSite) error {
-	return http.BadRequest(title + ": " + loss.Description).Advise("if that is intended, repeat the change with --allow withdraw (" + override + " in the API)")
 }

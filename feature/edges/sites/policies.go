@@ -73,7 +73,7 @@ func changeSitePolicy(x *http.Exchange, name string, change *command.SitePolicyC
 		if err != nil || dryRun {
 			return nil, err
 		}
-		if err := reviewSitePolicy(x, meter, plan, force); err != nil {
+		if err := reviewSitePolicy(x, meter, force); err != nil {
 			return nil, err
 		}
 		put := command.SettingChange{Name: command.SettingsOfSitePolicies + name}
@@ -185,8 +185,6 @@ func planSitePolicy(meter *gainMeter, name string, change *command.SitePolicyCha
 		return plan, err
 	}
 
-	var gained gains
-	byLabel := func(p *command.SitePolicy) bool { return p != nil && siterules.SelectsByLabel(p.Site) }
 	meter.change = change
 	beforeGains := len(meter.effects.Effects)
 	if change.ReleasesKeptSubsets() {
@@ -200,10 +198,6 @@ func planSitePolicy(meter *gainMeter, name string, change *command.SitePolicyCha
 		}
 		if wider != nil {
 			plan.Wider = append(plan.Wider, *wider)
-			gained.keys = gained.keys || !was.Subset(site).Includes(is.Subset(site))
-			// If a change leaves a site without settings of its own, the site was already following the label's policy.
-			changesOwnPolicy := change != nil && site == name
-			gained.byLabel = gained.byLabel || byLabel(was) || (byLabel(is) && !changesOwnPolicy)
 		}
 	}
 
@@ -225,20 +219,19 @@ func planSitePolicy(meter *gainMeter, name string, change *command.SitePolicyCha
 	}
 	for _, lifted := range rules.liftedBy(rules.after(name, change, plan.Policy)) {
 		meter.noteWider(lifted)
-		gained.writes = true
+		meter.unstated = meter.unstated || !statesWrites(change)
 		if i := slices.IndexFunc(plan.Wider, func(w command.WiderSite) bool { return w.Site == lifted.Site }); i >= 0 {
 			plan.Wider[i].Description += "; " + lifted.Description
 		} else {
 			plan.Wider = append(plan.Wider, lifted)
 		}
 	}
-	overlaps, exposed := newOverlaps(plan.Policy, bases, after, sites)
+	overlaps := newOverlaps(v, plan.Policy, bases, after, sites)
 	plan.Wider = append(plan.Wider, overlaps...)
 	meter.noteWider(overlaps...)
 
-	gained.wider, gained.exposes, gained.undoesNarrowing = len(plan.Wider) > 0, exposed, meter.undoesNarrowing
-	plan.NeedsForce = gained.needsForce(change, before.Named("*").DeniesByDefault())
-	if !plan.NeedsForce && !meter.unstated && len(overlaps) == 0 { // The change names all of its gains.
+	plan.NeedsForce = meter.unstated || meter.undoesNarrowing || len(overlaps) > 0
+	if !plan.NeedsForce { // The change names all of its gains.
 		meter.effects.Effects = meter.effects.Effects[:beforeGains]
 	}
 	plan.Overridden = change.Overridden(before, sites)

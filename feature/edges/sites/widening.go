@@ -7,10 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/holdfast-db/holdfast/http"
-
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/command/keyrecord"
 	"github.com/holdfast-db/holdfast/command/siterules"
 	"github.com/holdfast-db/holdfast/internal/recovery/keptrules"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -119,7 +116,7 @@ func (m *gainMeter) measureFuture(selector string, before, after command.SitePol
 	sites, labels := before.FutureSites(selector)
 	for _, site := range sites {
 		was, is := before.Select(site, labels), after.Select(site, labels)
-		if was.DeniesByDefault() && selector != "*" && !is.Subset(site).Covers("") && !spansSites(is, site, before) {
+		if was.DeniesByDefault() && selector != "*" && !is.Subset(site).Covers("") {
 			continue // Every new site needs a first policy with prefixes.
 		}
 		wider, err := m.measure(sites[0], was, is)
@@ -132,24 +129,6 @@ func (m *gainMeter) measureFuture(selector string, before, after command.SitePol
 		}
 	}
 	return nil, nil
-}
-
-// spansSites reports whether p lets a site hold, or change, the whole of a prefix that another policy divides with {site}.
-func spansSites(p *command.SitePolicy, site string, others command.SitePolicies) bool {
-	spans := func(keys command.Subset, prefixes []string) bool {
-		return slices.ContainsFunc(prefixes, func(prefix string) bool {
-			parent, _, divided := strings.Cut(prefix, command.SitePlaceholder)
-			return divided && keys.Covers(parent)
-		})
-	}
-	held := p.Subset(site)
-	writable := held
-	if len(p.WritePrefixes) > 0 {
-		writable = keyrecord.NewSubset(slices.Clone(p.WritePrefixes)...)
-	}
-	return slices.ContainsFunc(others, func(o command.SitePolicy) bool {
-		return spans(held, o.Prefixes) || (!p.ReadOnly && spans(writable, slices.Concat(o.Prefixes, o.WritePrefixes)))
-	})
 }
 
 // measureLost returns a site to which the named new policy allows keys that a lost policy had withheld.
@@ -180,11 +159,11 @@ func (m *gainMeter) measureLost(name string, sites command.SiteLabels, before, a
 	return nil, nil
 }
 
-// newOverlaps describes the prefixes such as shops/{site} that p has, and the policies that it is based on
-// lack. The result exposed is true if one of the sites would get the keys of another. p may be nil.
+// newOverlaps describes the prefixes of p that match more than they name, such as shops/{site}, unless the policy that p is
+// based on has them too. p may be nil.
 func newOverlaps(
-	p *command.SitePolicy, bases []*command.SitePolicy, all command.SitePolicies, sites command.SiteLabels,
-) (wider []command.WiderSite, exposed bool) {
+	v command.View, p *command.SitePolicy, bases []*command.SitePolicy, all command.SitePolicies, sites command.SiteLabels,
+) (wider []command.WiderSite) {
 	prefixes := func(p *command.SitePolicy) []string {
 		if p == nil {
 			return nil
@@ -192,20 +171,26 @@ func newOverlaps(
 		return slices.Compact(slices.Sorted(slices.Values(slices.Concat(p.Prefixes, p.WritePrefixes))))
 	}
 	for _, prefix := range prefixes(p) {
-		if !siterules.MatchesLongerSites(prefix) || slices.Contains(prefixes(bases[0]), prefix) {
+		if slices.Contains(prefixes(bases[0]), prefix) {
+			continue
+		}
+		if key := command.Neighbour(v, prefix); key != "" {
+			description := fmt.Sprintf("besides %q, the prefix %q also matches %q", prefix+"/", prefix, key)
+			wider = append(wider, command.WiderSite{Site: p.Site, Description: description})
+		}
+		if !siterules.MatchesLongerSites(prefix) {
 			continue
 		}
 		site, owner, found := findOverlap(p.Site, prefix, all, sites)
 		if !found {
 			site, owner = p.Site, "sites with longer names"
 		}
-		exposed = exposed || found
 		wider = append(wider, command.WiderSite{
 			Site:        site,
 			Description: fmt.Sprintf("the prefix %q would give site %s the keys of %s, unless it ends with a slash", prefix, site, owner),
 		})
 	}
-	return wider, exposed
+	return wider
 }
 
 // findOverlap returns a site under the named policy at which a prefix also covers the keys of the site owner.
@@ -233,14 +218,4 @@ func describePolicy(p *command.SitePolicy, site string) string {
 		return fmt.Sprintf("the policy %s (holds all keys; %s)", p.Site, p.Describe(site))
 	}
 	return fmt.Sprintf("the policy %s (%s)", p.Site, p.Describe(site))
-}
-
-// errWider returns the error for a change that widens sites without permission. The argument
-// override says how a client of the API gives it.
-func errWider(title, override string, wider ...command.WiderSite) error {
-	text := title + ": " + wider[0].Description
-	if len(wider) > 1 {
-		text += fmt.Sprintf("; %s would also be widened", units.Plural(len(wider)-1, "other site"))
-	}
-	return http.BadRequest(text).Advise("if that is intended, repeat the change with --allow expose (" + override + " in the API)")
 }

@@ -26,18 +26,6 @@ func (m *memberSource) validate(ctx context.Context, site, encoded string) (hasS
 	v.Close()
 	mayWrite := func(prefix string) bool { return policy == nil || policy.AllowsPrefix(site, prefix) }
 	refusal := command.ErrNotOnEdge.With("site %s can validate only the keys that it may write", site)
-	if req.Write != nil {
-		c, _, err := command.Decode(req.Write)
-		if err != nil {
-			return false, err
-		}
-		for key := range command.NamedKeys(c) {
-			if !mayWrite(key) {
-				return false, refusal
-			}
-		}
-		return true, m.schemas.ValidateWrite(ctx, m.member, c)
-	}
 	for _, kv := range req.Values {
 		if !mayWrite(kv.Key) {
 			return false, refusal

@@ -224,9 +224,6 @@ func TestStart_RejectsMistakes(t *testing.T) {
 		"are skipped":         func(_ *fleet, s *sp) { s.Exclude = []string{"s*"} },
 		"bake time":           func(_ *fleet, s *sp) { s.Bake = "" },
 		"also writes":         func(f *fleet, _ *sp) { f.start(spec("other", "1")) },
-		"wrong prefix":        func(f *fleet, _ *sp) { f.put("shops/s2/", "b=0 c=0") },
-		"incomplete":          func(f *fleet, s *sp) { f.complete("all", "b=1 c/a=1", "s*"); s.From = "release/c/" },
-		"delete most":         func(f *fleet, s *sp) { f.complete("all", "a=1", "s*"); f.put("other/", "b=2"); s.From = "other/" },
 		"has a TTL":           func(f *fleet, _ *sp) { f.commit(&command.Put{Key: "release/b", TTL: time.Hour}) },
 		"limit of a deploy": func(f *fleet, _ *sp) {
 			f.commit(&command.Put{Key: "release/b", Value: make([]byte, command.MaxDeployBytes)})
@@ -249,7 +246,7 @@ func TestStart_RejectsMistakes(t *testing.T) {
 }
 
 func TestPlan_RenamingIsAHazardOnlyIfNoNameRemains(t *testing.T) {
-	for release, hazard := range map[string]bool{"a=0 newb=1 newc=2": false, "a=0 newb=3 newc=4": true, "newa=0 newb=1 newc=2": true} {
+	for release, hazard := range map[string]bool{"a=0 newb=1 newc=2": false, "a=0 newb=3 newc=4": false, "a=1": false, "newa=0 newb=1 newc=2": true} {
 		withFleet(t, 1, func(f *fleet) {
 			f.put("shops/s1/", "b=1 c=2")
 			f.put("other/", release)

@@ -11,7 +11,6 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/command/keyrecord"
 	"github.com/holdfast-db/holdfast/command/siterules"
-	"github.com/holdfast-db/holdfast/internal/effect"
 )
 
 const (
@@ -135,11 +134,12 @@ type plan struct {
 	changes map[string]command.RolloutTarget
 	keys    map[string]int // the number that each site gets
 
+	checkQuotas func(ops []command.TxnOp) error
+
 	previous      map[string]bool // the hashes of the sites' versions
 	previousBytes int
-	// These are the sites that each hazard concerns.
-	mostlyDeleted, shrunk sample
-	discarded             sample // the keys of Discards
+	allDeleted    sample // the sites that keep none of their keys
+	discarded     sample // the keys of Discards
 }
 
 // alters reports whether p would change any key of a site.
@@ -149,7 +149,7 @@ func (p *plan) alters(site string) bool {
 }
 
 // plan checks a rollout at all of its sites. It returns an obstacle if the rollout is invalid.
-func (s *state) plan(q Request) (*plan, error) {
+func (s *state) plan(q Request, checkQuotas func([]command.TxnOp) error) (*plan, error) {
 	spec := q.Spec
 	if err := checkSpec(&spec); err != nil {
 		return nil, obstacleError{err}
@@ -159,7 +159,7 @@ func (s *state) plan(q Request) (*plan, error) {
 	p := &plan{
 		changes: map[string]command.RolloutTarget{}, previous: map[string]bool{}, keys: map[string]int{},
 		RolloutSpec: spec, State: command.RolloutPlanned, Index: s.view.Revision(), Wave: 1,
-		Recovery: s.recovery, sites: map[string]siteRecord{},
+		Recovery: s.recovery, sites: map[string]siteRecord{}, checkQuotas: checkQuotas,
 	}
 	if err := s.limit(&p.record, q); err != nil {
 		return nil, err
@@ -196,12 +196,9 @@ func (s *state) plan(q Request) (*plan, error) {
 		p.Replaces = fixed.String()
 	}
 	p.Discards, p.Discarding = p.discarded.String(), p.discarded.count > 0
-	if p.mostlyDeleted.count > 0 {
+	if p.allDeleted.count > 0 {
 		p.Hazards = append(p.Hazards,
-			"the source or the target may be the wrong prefix, because the rollout would delete most of the keys at "+p.mostlyDeleted.String())
-	}
-	if p.shrunk.count > 0 {
-		p.Hazards = append(p.Hazards, "the source may be incomplete, because it has less than half as many keys as the target at "+p.shrunk.String())
+			"the source has none of the target's keys, so all of them are deleted at "+p.allDeleted.String())
 	}
 	return p, nil
 }
@@ -266,6 +263,9 @@ func (s *state) planSite(p *plan, site string, want version) error {
 	if err == nil {
 		err = s.validate(ops)
 	}
+	if err == nil {
+		err = p.checkQuotas(ops)
+	}
 	if err != nil {
 		return err
 	}
@@ -293,9 +293,6 @@ func (s *state) planSite(p *plan, site string, want version) error {
 		}
 	}
 	p.changes[site] = t
-	if 2*len(want) < len(have) {
-		p.shrunk.add(site)
-	}
 	return s.noteOwnKeys(p, site, have, want)
 }
 
@@ -317,25 +314,8 @@ func (s *state) noteOwnKeys(p *plan, site string, have, want version) error {
 	}
 	repeats := slices.ContainsFunc(earlier, func(o *record) bool { return slices.Equal(o.Sources(), p.Sources()) && o.To == p.To })
 	all := len(have) > 0 && p.changes[site].Deletes == len(have)
-	most := 2*deleted > len(have) && 2*lostValues(have, want) > len(have)
-	if most || (all && (deleted > 0 || !repeats)) {
-		p.mostlyDeleted.add(site)
+	if all && (deleted > 0 || !repeats) {
+		p.allDeleted.add(site)
 	}
 	return err
-}
-
-// lostValues counts the keys of have that want lacks, apart from those that it renames.
-func lostValues(have, want version) int {
-	var balance effect.Balance
-	for name, rec := range have {
-		if want[name] == nil {
-			balance.Delete(rec.Value)
-		}
-	}
-	for name, rec := range want {
-		if have[name] == nil {
-			balance.Create(rec.Value)
-		}
-	}
-	return balance.Lost()
 }

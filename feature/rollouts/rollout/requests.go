@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -136,8 +137,6 @@ func (e *Engine) start(ctx context.Context, q Request) ([]command.Rollout, error
 		return nil, command.ErrInvalidRollout.With("%v", err)
 	case err != nil || q.Action == Plan:
 		return []command.Rollout{status}, err
-	case len(p.Hazards) > 0 && !p.Force:
-		return nil, command.ErrInvalidRollout.With("%s; if that is intended, use --force (Force in the API)", strings.Join(p.Hazards, "; "))
 	}
 	p.ID, p.Author, p.Created = cmp.Or(p.ID, strings.ToLower(rand.Text()[:8])), q.Author, time.Now().UTC()
 	if err := e.change(ctx, func(d *round) ([]*step, error) {
@@ -149,6 +148,36 @@ func (e *Engine) start(ctx context.Context, q Request) ([]command.Rollout, error
 		return nil, err
 	}
 	return e.reportChange(ctx, p.ID)
+}
+
+// quotaCheck returns a function that finds the obstacle if a site's write would exceed a quota. The rollout itself outlasts
+// all other failures.
+func (e *Engine) quotaCheck(ctx context.Context, v command.View, q Request) func([]command.TxnOp) error {
+	fixedPart := func(prefix string) string {
+		before, _, _ := strings.Cut(prefix, command.SitePlaceholder)
+		return before
+	}
+	applies := false
+	_ = v.Settings(command.SettingsOfQuotas, "", func(s command.Setting) bool {
+		applies = overlap(fixedPart(s.Name[len(command.SettingsOfQuotas):]), fixedPart(q.Spec.To))
+		return !applies
+	})
+	return func(ops []command.TxnOp) error {
+		if !applies || !slices.ContainsFunc(ops, func(op command.TxnOp) bool { return op.Verb.Puts() }) {
+			return nil
+		}
+		res, _ := e.cluster.Propose(ctx, &command.DryRun{Command: &command.Txn{Ops: ops}})
+		for _, err := range res.Refusals() {
+			switch {
+			case !errors.Is(err, command.ErrQuotaExceeded) || command.ReasonOf(err) == command.ReasonHourlyQuota:
+			case q.Limited: // The quota may cover the keys of others.
+				return obstacleError{command.ErrQuotaExceeded}
+			default:
+				return obstacleError{err}
+			}
+		}
+		return nil
+	}
 }
 
 // plan reads every site. It does not hold e.mu, so that it cannot delay the halt of another rollout.
@@ -164,7 +193,7 @@ func (e *Engine) plan(ctx context.Context, q Request) (p *plan, status command.R
 	if err := d.readFleet(); err != nil {
 		return nil, status, err
 	}
-	if p, err = d.plan(q); err != nil {
+	if p, err = d.plan(q, e.quotaCheck(ctx, d.view, q)); err != nil {
 		return nil, status, err
 	}
 	d.memory, p.Keyless = map[string]*progress{p.ID: {}}, d.findKeyless(&p.record)

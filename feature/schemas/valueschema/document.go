@@ -242,19 +242,3 @@ func (s *Set) ValidateWrite(ctx context.Context, c command.Command, documents []
 	}
 	return err
 }
-
-// ValidateWrite is like Set.ValidateWrite for the current schemas and keys of a member.
-func (c *Cache) ValidateWrite(ctx context.Context, member command.ViewReader, write command.Command) error {
-	var documents []*Document
-	s, err := command.ReadWith(ctx, member, command.ReadConsistent, func(v command.View) (*Set, error) {
-		s, err := c.Read(v)
-		if err == nil {
-			documents, err = s.DocumentsAfter(v, write)
-		}
-		return s, err
-	})
-	if err != nil {
-		return err
-	}
-	return s.ValidateWrite(ctx, write, documents)
-}

@@ -178,6 +178,15 @@ func (a *Authority) crossSign(other *Authority) (*x509.Certificate, error) {
 // working.
 type Authorities []*Authority
 
+// FingerprintOfSecret returns the fingerprint of the CA that a cluster secret gives, or "" if the secret is invalid.
+func FingerprintOfSecret(secret string) string {
+	a, err := NewAuthority(secret)
+	if err != nil {
+		return ""
+	}
+	return Fingerprint(a.Cert)
+}
+
 // ParseSecrets derives the CAs from the contents of a secret file, which has one secret per line.
 // It ignores empty lines and lines that start with #.
 func ParseSecrets(b []byte) (Authorities, error) {

@@ -41,6 +41,7 @@ type Config struct {
 
 // Claim is an estimate of what one write will use.
 type Claim struct {
+	DryRun bool // Reserve charges nothing, and the claim needs no Settle
 	fair.User
 	Amounts
 	Hourly fair.Pool[string]
@@ -196,7 +197,9 @@ func (l *Ledger) Reserve(c *Claim, quotas *Quotas) (displaces bool, refusal *com
 			return false, accounting.ShareExceeded(r, used, l.cfg.Capacity[r])
 		}
 	}
-	l.claimed.add(c, 1)
+	if !c.DryRun {
+		l.claimed.add(c, 1)
+	}
 	return displaces, nil
 }
 

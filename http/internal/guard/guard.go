@@ -131,7 +131,11 @@ func (g *Guard) Deny(permission, missing string, decided *acl.Rule, why string) 
 // c, and then the additional permission that the command requires (see command.Traits).
 func (g *Guard) MayPropose(ctx context.Context, c command.Command) error {
 	t := command.TraitsOf(c)
+	dry, _ := c.(*command.DryRun)
 	for op := range command.Ops(c) {
+		if dry != nil && dry.OnlySchemas && !op.Verb.IsTree() {
+			op.Verb = command.VerbGet
+		}
 		if err := g.mayOperate(&op); err != nil {
 			return err
 		}

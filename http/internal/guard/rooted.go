@@ -38,7 +38,7 @@ func (n rooted) Propose(ctx context.Context, c command.Command) (command.Result,
 		return command.Result{}, &KeyTooLongError{n.root}
 	}
 	res, err := n.store.Propose(ctx, c)
-	if res.Txn != nil {
+	if res.Txn != nil && c.Kind() != command.KindDryRun {
 		stripped := *res.Txn
 		stripped.Records, stripped.Errors = slices.Clone(stripped.Records), slices.Clone(stripped.Errors)
 		for i := range stripped.Records {

@@ -464,7 +464,7 @@ func (w *World) AwaitEqual(limit time.Duration, prefix string, member *Host, edg
 // Limit confines the sites that match a pattern to a subset.
 func (h *Host) Limit(sites string, prefixes ...string) {
 	h.World.Helper()
-	_, err := h.KV().SetSitePolicy(client.AllowEffects(h.World.Ctx, command.EffectWithdraw), command.SitePolicy{Site: sites, Prefixes: prefixes})
+	_, err := h.KV().SetSitePolicy(client.AllowEffects(h.World.Ctx, command.EffectWithdraw, command.EffectExpose), command.SitePolicy{Site: sites, Prefixes: prefixes})
 	h.World.Must(err)
 }
 

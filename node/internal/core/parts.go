@@ -244,6 +244,8 @@ type FSM interface {
 	// Awaited registers a function that reports whether a caller on this node is waiting for a
 	// write. The state machine collects the records that a transaction reads only for such writes.
 	Awaited(waits func(id command.ID) bool)
+	// Try returns the result that c would have now, and changes nothing.
+	Try(c command.Command) (command.Result, error)
 }
 
 // Logs holds the operations on the Raft log that the node needs in addition to raft.LogStore.

@@ -27,7 +27,7 @@ func (rt *Router) WithDetachedWrite(ctx context.Context, c command.Command) (con
 		return ctx, false
 	}
 	switch WithoutOnce(c).(type) {
-	case *command.Put, *command.PutMany, *command.Delete, *command.DeleteTree, *command.Txn, *command.Deploy:
+	case *command.Put, *command.PutMany, *command.Delete, *command.DeleteTree, *command.Txn, *command.Deploy, *command.DryRun:
 		return context.WithValue(ctx, detachedWrite{}, true), true
 	}
 	return ctx, false

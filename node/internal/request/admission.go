@@ -21,6 +21,8 @@ const (
 // submit takes a client's write through the leader's steps, in order, and returns its result. A step stops the
 // write by returning an error. Nothing was written after any error but command.ErrOutcomeUnknown.
 //
+// A command.DryRun takes only the steps in admission.dryRun.
+//
 // Four places can repeat a write, each only if the earlier attempt had no effect:
 //
 //   - This function repeats steps on the same leader; see retryFrom. Senders treat its reasons
@@ -32,6 +34,9 @@ const (
 //   - The HTTP API also repeats a write that the leader holds back for exceeding a team's share, for up to a
 //     minute; see proposeShared in package http.
 func (wg *WriteGate) submit(ctx context.Context, w groupcommit.Write) (res command.Result, err error) {
+	if w.DryRun != nil {
+		return (&admission{WriteGate: wg, ctx: ctx, w: w}).dryRun()
+	}
 	if span := wg.tracer.beginCommit(ctx); span != nil {
 		defer func() { wg.tracer.endCommit(span, w.Term, res, err) }()
 	}

@@ -16,6 +16,7 @@ import (
 type WriteGate struct {
 	*core.Env
 	state   core.SpaceState
+	fsm     core.FSM
 	group   *groupcommit.Group
 	cluster *core.ClusterView
 	guard   *storage.StateGuard

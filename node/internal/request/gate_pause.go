@@ -228,7 +228,7 @@ func addsHolder(view command.View, key string, list []byte) (adds bool) {
 func (wg *WriteGate) refuseLock(c command.Command, left time.Duration, expired []command.TxnError) error {
 	switch put, _ := c.(*command.Put); {
 	case len(expired) > 0 && c.Kind() == command.KindTxn:
-		return &refusal{command.Result{Revision: wg.state.Revision(), Txn: &command.TxnResult{Errors: expired}}}
+		return &refusal{result: command.Result{Revision: wg.state.Revision(), Txn: &command.TxnResult{Errors: expired}}}
 	case len(expired) > 0 && put != nil:
 		return Refuse(command.ErrInvalidSession.With("%q", put.Session))
 	case left == 0:

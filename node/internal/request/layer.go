@@ -46,7 +46,7 @@ func (l *Layer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	}
 	l.Tracer = WriteTracer{Env: e, state: p.State, router: &l.Router, notices: map[string]int{}}
 	l.Gate = WriteGate{
-		Env: e, state: p.State, group: l.Group, cluster: &l.Cluster, guard: &l.Guard,
+		Env: e, state: p.State, fsm: p.FSM, group: l.Group, cluster: &l.Cluster, guard: &l.Guard,
 		disk: &l.Disk, heavy: fair.NewSemaphore(1, 0), restricting: make(chan struct{}, 1),
 		journals: &l.Journals, witnesses: &l.Witnesses, tracer: &l.Tracer,
 	}

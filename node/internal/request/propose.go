@@ -148,7 +148,8 @@ func (pr *Proposer) Propose(ctx context.Context, c command.Command) (command.Res
 // markIfRequired sets res.NeedsJournal if c has written a key that may require journals, or will at its
 // turn in the queue of a lock.
 func (pr *Proposer) markIfRequired(c command.Command, res *command.Result) {
-	res.NeedsJournal = res.NeedsJournal || ((res.OK || res.Queued) && pr.journals.MayRequire(c))
+	writes := (res.OK || res.Queued) && c.Kind() != command.KindDryRun
+	res.NeedsJournal = res.NeedsJournal || (writes && pr.journals.MayRequire(c))
 }
 
 // notWritten adds to a command.ErrNoLeader with a known cause that the write had no effect. It
@@ -301,6 +302,9 @@ func describe(w *groupcommit.Write, c command.Command) {
 	t := command.TraitsOf(c)
 	w.Grows, w.Adds = t.Growth == command.GrowsData, t.Growth != command.GrowsNothing
 	w.Ends, w.Once, w.Protocol = t.EndsSession, t.OnceKey, t.Protocol
+	if dry, ok := c.(*command.DryRun); ok {
+		c, w.DryRun = dry.Command, dry
+	}
 	c = core.WithoutOnce(c) // cost needs the transaction itself
 	w.Command, w.Restricts = c, changesRestrictions(c)
 	if restore, ok := c.(*command.Restore); ok {

@@ -26,9 +26,9 @@ type Hold interface {
 	Release(err error)
 }
 
-// Refuse returns the error of a step that refuses a write for good. The sender gets err as command.Result.Err,
-// which all releases treat as final, even if they do not know its code.
-func Refuse(err error) error { return &refusal{command.Result{Err: err}} }
+// Refuse returns the error of a step that refuses a write for good. The sender gets the first reason as command.Result.Err,
+// which all releases treat as final, even if they do not know its code. Only a dry run reports more than one reason.
+func Refuse(reasons ...error) error { return &refusal{command.Result{Err: reasons[0]}, reasons} }
 
 // Amend replaces the proposal in w.
 func Amend(w *groupcommit.Write, p *command.Proposal) {
@@ -37,6 +37,9 @@ func Amend(w *groupcommit.Write, p *command.Proposal) {
 }
 
 // refusal is the error of a step that decides the result of a write itself.
-type refusal struct{ result command.Result }
+type refusal struct {
+	result  command.Result
+	reasons []error
+}
 
 func (*refusal) Error() string { return "the leader refused the write" }

@@ -404,7 +404,7 @@ func newTokenDelete() *cobra.Command {
 
 // readRules reads the rules of a policy from a file, or from standard input.
 func readRules(cmd *cobra.Command, path string) (string, error) {
-	b, err := cliutil.ReadInput(cmd, path)
+	b, err := cliutil.ReadInput(cmd, path, cliutil.MaxInput)
 	if err != nil {
 		return "", err
 	}

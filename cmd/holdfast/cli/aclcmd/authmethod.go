@@ -58,7 +58,6 @@ configuration. Existing tokens are not changed.`,
 // newMethodWrite completes the command that creates or updates an auth method.
 func newMethodWrite(update bool, cmd *cobra.Command) *cobra.Command {
 	fs := cmd.Flags()
-	cliutil.AcceptYes(cmd)
 	review.AddFlags(cmd)
 	description := fs.String("description", "", "description of the auth method")
 	nameFormat := fs.String("token-name-format", "", "`template` for the names of tokens, such as ${value.team}")
@@ -118,7 +117,7 @@ func newMethodWrite(update bool, cmd *cobra.Command) *cobra.Command {
 
 // withStaticKeys returns a configuration whose JWTValidationPubKeys are the keys in a JWKS file.
 func withStaticKeys(cmd *cobra.Command, config map[string]any, path string) (map[string]any, error) {
-	text, err := cliutil.ReadInput(cmd, path)
+	text, err := cliutil.ReadInput(cmd, path, cliutil.MaxInput)
 	if err != nil {
 		return nil, err
 	}
@@ -133,7 +132,7 @@ func withStaticKeys(cmd *cobra.Command, config map[string]any, path string) (map
 }
 
 func readMethodConfig(cmd *cobra.Command, path string) (config map[string]any, err error) {
-	text, err := cliutil.ReadInput(cmd, path)
+	text, err := cliutil.ReadInput(cmd, path, cliutil.MaxInput)
 	if err == nil {
 		text, err = cliutil.WholeText(text)
 	}

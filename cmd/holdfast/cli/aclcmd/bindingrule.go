@@ -46,7 +46,6 @@ method has a rule of type root, it denies the logins that get no root prefix.`,
 // argument, creates a rule for the given method.
 func newBindingWrite(cmd *cobra.Command, method *string) *cobra.Command {
 	fs := cmd.Flags()
-	cliutil.AcceptYes(cmd)
 	review.AddFlags(cmd)
 	description := fs.String("description", "", "description of the rule")
 	selector := fs.String("selector", "", "`expression` that the claims must match (default: every login matches)")

@@ -19,12 +19,11 @@ func TestCommands_CheckWhatAPrefixOrTokenCovers(t *testing.T) {
 	}
 
 	t.Run("a forgotten slash", func(t *testing.T) {
-		clitest.Run(t, "", "sites", "set", "a-*", "--prefix=app").WantError(t, "end with a slash")
-		clitest.Run(t, "", "sites", "set", "b-*", "--write-prefix=app").WantError(t, "end with a slash")
-		clitest.Run(t, "", "acl", "token", "create", "--read-prefix=app").WantResult(t, 1, "end with a slash")
+		clitest.Run(t, "", "sites", "set", "a-*", "--prefix=app").WantResult(t, 1, "app-secrets/key")
+		clitest.Run(t, "", "sites", "set", "b-*", "--write-prefix=app").WantResult(t, 1, "app-secrets/key")
 		clitest.Run(t, "", "sites", "set", "a-*", "--prefix=app", "--allow=expose").WantResult(t, 0)
 		clitest.Run(t, "", "sites", "set", "a-*", "--prefix=app", "--read-only").WantResult(t, 0)
-		clitest.Run(t, "", "sites", "set", "c-*", "--prefix=app/db").WantResult(t, 1, "does not end with a slash")
+		clitest.Run(t, "", "sites", "set", "c-*", "--prefix=app/db").WantResult(t, 0)
 	})
 	t.Run("a forgotten slash in a move or a restore", func(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "all.snap")
@@ -33,7 +32,7 @@ func TestCommands_CheckWhatAPrefixOrTokenCovers(t *testing.T) {
 		clitest.Run(t, "", "kv", "put", "db2/a", "v").WantResult(t, 0)
 		clitest.Run(t, "", "copy", "send", "db", "--to=here/copy", "--mode=move", "--yes").WantResult(t, 1, "also matches")
 		clitest.Run(t, "", "kv", "delete", "db/a").WantResult(t, 0)
-		clitest.Run(t, "", "copy", "compare", file, "here", "--prefix=db", "--repair=a-to-b", "--yes").WantResult(t, 1, "also matches")
+		clitest.Run(t, "", "copy", "compare", file, "here", "--prefix=db", "--repair=a-to-b", "--yes").WantResult(t, 1, "db2/a")
 		clitest.Run(t, "", "restore", "--from", file, "--prefix=db", "--yes").WantResult(t, 1, "also matches")
 		clitest.Run(t, "", "kv", "get", "db2/a").WantResult(t, 0)
 		clitest.Run(t, "", "restore", "--from", file, "--prefix=db", "--yes", "--all").WantResult(t, 0)

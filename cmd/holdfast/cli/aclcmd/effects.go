@@ -48,11 +48,17 @@ func warnOfMirroredSecrets(cmd *cobra.Command, c *client.Client) {
 		if !j.MirrorsFromHere() || !j.To[0].Local() {
 			continue
 		}
-		decisions, _, _ := c.AuthorizeCopy(ctx, j.From.Prefix, j.To[0].Prefix)
-		for _, d := range decisions {
-			if keys := slices.DeleteFunc(d.Examples, func(key string) bool { return j.LeavesOut(key) }); len(keys) > 0 {
+		prefix, _, err := c.AuthorizeCopy(ctx, j.From.Prefix, j.To[0].Prefix)
+		if err != nil || len(prefix) == 0 || prefix[0].ExposedTo == "" {
+			continue
+		}
+		keys := slices.DeleteFunc(prefix[0].Examples, j.LeavesOut)
+		decisions, _, _ := c.AuthorizeCopy(ctx, j.From.Prefix, j.To[0].Prefix, keys...)
+		for i, d := range decisions {
+			if i > 0 && d.ExposedTo != "" {
 				cliutil.Warnf(cmd, "the rules of %s deny access to %q, but allow reading %q, to which mirror %s copies it; deny the copy too",
-					d.ExposedTo, keys[0], j.To[0].Prefix+strings.TrimPrefix(keys[0], j.From.Prefix), j.ID)
+					d.ExposedTo, keys[i-1], j.To[0].Prefix+strings.TrimPrefix(keys[i-1], j.From.Prefix), j.ID)
+				break
 			}
 		}
 	}

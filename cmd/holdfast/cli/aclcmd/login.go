@@ -85,9 +85,6 @@ To let them start while their site is cut off, give them that file as
 				return conn.Line(cmd, t, "%s", t.SecretID)
 			}
 
-			if err := guardUnrelatedSink(cmd, sink); err != nil {
-				return err
-			}
 			var root *string // of the first token
 			login := func() (time.Duration, error) {
 				began := time.Now()
@@ -121,19 +118,6 @@ To let them start while their site is cut off, give them that file as
 	review.AddFlags(cmd)
 	conn.Add(cmd)
 	return cmd
-}
-
-// guardUnrelatedSink objects to replacing a file with several words or with structured text. A file that has a
-// secret on one of its lines is left to awaitTokenStored.
-func guardUnrelatedSink(cmd *cobra.Command, path string) error {
-	if there, err := os.Lstat(path); err != nil || !there.Mode().IsRegular() {
-		return nil // loginToFile creates or rejects it.
-	}
-	old, _ := os.ReadFile(path) // A file that cannot be read cannot be checked.
-	if text := cliutil.TrimWord(string(old)); secretIn(text) != "" || !strings.ContainsAny(text, " \t\n{[<\"=:,") {
-		return nil
-	}
-	return confirmOverwrite(cmd, path+" holds something other than a token, and --token-sink-file replaces the whole file")
 }
 
 // loginToFile logs in, and atomically replaces the file at path with the secret. It returns the token

@@ -3,6 +3,7 @@ package aclcmd
 import (
 	"crypto/sha256"
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -49,10 +50,9 @@ func (f *grantFlags) policies(cmd *cobra.Command, c *client.Client, root string)
 			case strings.Contains(prefix, "*"):
 				return nil, problem.New("remove the *, or give --allow expose",
 					"the * in the prefix %q is not a wildcard, and matches only a * in a key", prefix)
-			default:
-				if err := cliutil.CheckGrantedPrefix(cmd, c, prefix, "give --allow expose"); err != nil {
-					return nil, err
-				}
+			case endsInName(prefix): // It is the name of a key or a folder, and "app" must not cover "apple/".
+				all = append(all, generatedPolicy(prefix, "key", prefix, access))
+				prefix += "/"
 			}
 			all = append(all, generatedPolicy(prefix, "key_prefix", prefix, access))
 		}
@@ -68,6 +68,8 @@ func (f *grantFlags) policies(cmd *cobra.Command, c *client.Client, root string)
 	}
 	return all, nil
 }
+
+var endsInName = regexp.MustCompile(`[\pL\pN]$`).MatchString
 
 // generatedPolicy returns a policy with one rule. Its name follows from the rule, so that tokens
 // with the same access share a policy.

@@ -63,7 +63,7 @@ const (
 // follower.
 const (
 	minMaxValue = 1 << 10
-	maxMaxValue = 32 << 20
+	maxMaxValue = command.MaxValue
 )
 
 // Bounds of --session-ttl-min, --idempotency-retention and --idempotency-bytes. A session expires

@@ -98,8 +98,8 @@ settings that you specify are changed. After a failed check, run the command
 without flags to check again.
 
 A location belongs to one writer of one cluster. Taking over a journal's
-location, shortening --keep or turning off encryption requires
---allow weaken-backup.
+location or turning off encryption requires --allow weaken-backup. A shorter
+--keep deletes the older files at once.
 
 Exit status: 0 if the backup is up to date, 1 if the settings were rejected or
 the backup has a problem, 2 if no node responds. With --wait 0, status 0 only
@@ -165,7 +165,6 @@ means that the settings are stored.`,
 	flags.StringVar(&given.IdentityFile, "identity-file", "", "path on the nodes of the secret age key, used for trial restores and undo")
 	review.AddFlags(cmd)
 	cliutil.AddAllowClearing(cmd)
-	cliutil.AcceptYes(cmd)
 	flags.DurationVar(&wait, "wait", 20*time.Second, "how long to wait for the first trial restore")
 	return cmd
 }

@@ -184,8 +184,6 @@ the files to quarantine, asks for confirmation, quarantines them and exits.`,
 				return problem.New("remove it", "%s has no effect with --repair", unused[0])
 			}
 			return repairJournal(cmd, &files, yes)
-		case yes && !override:
-			return problem.New("remove it", "--yes only applies to --repair and --override")
 		case command.CheckJournalName(cfg.Name) != nil || cfg.Name == command.BackupJournal:
 			return problem.New("use 1 to 64 letters, digits, dots, dashes and underscores; the name \"backup\" is reserved",
 				"--name %q is not a valid journal name", cfg.Name)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/lostwrites"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/review"
@@ -53,7 +54,7 @@ was rejected, 2 if the recovery was interrupted.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			f.files.Location = args[0]
 			if cmd.Flags().Changed("prefix") {
-				if err := CheckPrefix(cmd, f.prefix, nil); err != nil {
+				if err := CheckPrefix(cmd, nil, f.prefix, nil); err != nil {
 					return err
 				}
 			}
@@ -92,7 +93,7 @@ func (f *recovery) run(cmd *cobra.Command) error {
 	if err := p.Compare(ctx); err != nil {
 		return err
 	}
-	if err := f.confirm(cmd, p); err != nil {
+	if err := f.confirm(cmd, c, p); err != nil {
 		return err
 	}
 	verb := "would recover"
@@ -106,7 +107,7 @@ func (f *recovery) run(cmd *cobra.Command) error {
 	if err := f.conn.Line(cmd, p.Keys, "%s %s; %s", verb, units.Plural(writes, "key"), units.Plural(conflicts, "conflict")); err != nil {
 		return err
 	}
-	if f.dryRun || conflicts == 0 {
+	if conflicts == 0 {
 		return p.Incomplete
 	}
 	if p.Incomplete != nil {
@@ -129,7 +130,7 @@ func (f *recovery) read(ctx context.Context, p *lost.Plan) error {
 }
 
 // confirm shows the plan, and asks once.
-func (f *recovery) confirm(cmd *cobra.Command, p *lost.Plan) error {
+func (f *recovery) confirm(cmd *cobra.Command, c *client.Client, p *lost.Plan) error {
 	if !f.conn.JSON {
 		if err := lostwrites.Print(cmd, p.Keys); err != nil {
 			return err
@@ -140,7 +141,7 @@ func (f *recovery) confirm(cmd *cobra.Command, p *lost.Plan) error {
 		for _, k := range p.Keys {
 			names = append(names, k.Key)
 		}
-		if err := CheckPrefix(cmd, cmp.Or(f.prefix, "/"), names); err != nil {
+		if err := CheckPrefix(cmd, c, cmp.Or(f.prefix, "/"), names); err != nil {
 			return err
 		}
 	}

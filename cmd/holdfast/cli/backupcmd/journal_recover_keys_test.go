@@ -41,7 +41,7 @@ func TestJournalRecover_ObjectsAtANodeThatCannotReportDeletesAndRenewals(t *test
 		p.Keys = nil // only the effects remain to be confirmed
 		cmd := newJournalRecover()
 		cmd.SetContext(t.Context())
-		if err := new(recovery).confirm(cmd, p); (err == nil) != reports {
+		if err := new(recovery).confirm(cmd, nil, p); (err == nil) != reports {
 			t.Errorf("the node reports such writes: %t; the guard returns %v", reports, err)
 		}
 	}

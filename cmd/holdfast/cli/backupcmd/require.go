@@ -35,7 +35,7 @@ status" lists the prefixes.`,
 	wait := fs.Duration("wait", command.DefaultJournalWait, "maximum time that a write waits for the journals, up to 10s")
 	remove := fs.Bool("remove", false, "let writes under the prefix respond without waiting")
 	all := fs.Bool("all", false, "allow an empty prefix, which covers all keys")
-	review.AddFlags(cmd)
+	review.IgnoreAllow(cmd)
 
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		ctx, prefix := cmd.Context(), args[0]
@@ -45,7 +45,7 @@ status" lists the prefixes.`,
 		case *remove && (fs.Changed("journaled") || fs.Changed("wait")):
 			return problem.New("remove them", "--journaled and --wait do not apply with --remove")
 		case *remove:
-			if err := review.Run(cmd, "", func(ctx context.Context) error { return c.RemoveJournalRequirement(ctx, prefix) }); err != nil {
+			if err := c.RemoveJournalRequirement(ctx, prefix); err != nil {
 				return err
 			}
 			return conn.Line(cmd, command.JournalRequirement{Prefix: prefix}, "removed the requirement of %q", prefix)
@@ -68,9 +68,7 @@ status" lists the prefixes.`,
 			cliutil.Warner(cmd)(backupcoverage.DescribeUnshared(b.Unshared) + "; " + command.SharedAccessRemedy)
 		}
 
-		if err := review.Run(cmd, "", func(ctx context.Context) error {
-			return cliutil.IfUnchanged(ctx, b.RequiredIndex, func(ctx context.Context) error { return c.SetJournalRequirement(ctx, r) })
-		}); err != nil {
+		if err := cliutil.IfUnchanged(ctx, b.RequiredIndex, func(ctx context.Context) error { return c.SetJournalRequirement(ctx, r) }); err != nil {
 			return err
 		}
 

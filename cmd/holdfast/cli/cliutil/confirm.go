@@ -14,8 +14,8 @@ import (
 // YesHelp is the help text of --yes on commands that use MustConfirm.
 const YesHelp = "skip the confirmation prompt"
 
-// DryRunHelp is the help text of a --dry-run flag that shows only effects.
-const DryRunHelp = "show the effects without changing anything"
+// DryRunHelp is the help text of a --dry-run flag that lists no keys.
+const DryRunHelp = "make all checks, and change nothing"
 
 // MustConfirm reports whether a destructive command asks for a confirmation. Only a person at a terminal is asked:
 // in a script, the command does what it says.
@@ -47,15 +47,6 @@ func Confirm(cmd *cobra.Command, yes bool, to string) error {
 		}
 	}
 	return problem.New("use --yes to "+to, "nothing was changed")
-}
-
-// Doubt returns the error about a likely mistake. In a dry run, it only warns.
-func Doubt(cmd *cobra.Command, mistake error) error {
-	if AllSet(cmd, "dry-run") {
-		Warner(cmd)(mistake.Error())
-		return nil
-	}
-	return mistake
 }
 
 // ReadAnswer reads one line from the terminal. It reads no further, because the next line answers the next prompt.

@@ -24,6 +24,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/sniff"
 	"github.com/holdfast-db/holdfast/internal/util/termsafe"
+	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
@@ -89,7 +90,7 @@ func writeOutput(cmd *cobra.Command, path string, o atomicfile.Options, write fu
 
 	there, err := os.Stat(path)
 	if err != nil || there.IsDir() || (there.Mode().IsRegular() && !descriptorPath.MatchString(path)) {
-		return stdout, replaceFile(path, o, write, func(hazard string) error { return keepFile(cmd, hazard, overwriteRemedy) })
+		return stdout, ReplaceFile(path, o, write)
 	}
 	if out, ok := termsafe.Unwrap(stdout).(*os.File); ok {
 		if fi, err := out.Stat(); err == nil && os.SameFile(fi, there) {
@@ -133,13 +134,8 @@ const ownershipRemedy = "run the command as root, or as the file's owner and a m
 func OwnerGuard(hazard string) error { return problem.New(ownershipRemedy, "%s", hazard) }
 
 // ReplaceFile replaces the file at path as atomicfile.Replace does, and syncs its directory. If path is a
-// symbolic link, its target is replaced. It refuses to overwrite one of protectedFiles with another kind of data.
+// symbolic link, its target is replaced.
 func ReplaceFile(path string, o atomicfile.Options, write func(io.Writer) error) error {
-	return replaceFile(path, o, write, func(hazard string) error { return problem.New(overwriteRemedy, "%s", hazard) })
-}
-
-// replaceFile implements ReplaceFile, and passes confirm to checkOverwrite.
-func replaceFile(path string, o atomicfile.Options, write func(io.Writer) error, confirm func(hazard string) error) error {
 	target, err := followLinks(path)
 	if err != nil {
 		return problem.File(path, err)
@@ -150,10 +146,7 @@ func replaceFile(path string, o atomicfile.Options, write func(io.Writer) error,
 	atomicfile.RemoveAbandoned(atomicfile.Host, filepath.Dir(target))
 	var writeErr error
 	err = atomicfile.Replace(atomicfile.Host, target, o, func(w io.Writer) error {
-		var head signature
-		if writeErr = Buffered(io.MultiWriter(w, &head), write); writeErr == nil {
-			writeErr = checkOverwrite(path, head, confirm)
-		}
+		writeErr = Buffered(w, write)
 		return writeErr
 	})
 	switch {
@@ -366,16 +359,27 @@ func SpoolOutput(write func(io.Writer) error) (*Source, error) {
 	return s, nil
 }
 
-// ReadInput returns the contents of a file, or of standard input if path is "-".
-func ReadInput(cmd *cobra.Command, path string) ([]byte, error) {
+// MaxInput is the usual limit of ReadInput. It has room for a transaction with the largest value, which is in base64.
+const MaxInput = 48 << 20
+
+// ReadInput returns the contents of a file, or of standard input if path is "-". It stops reading after limit bytes.
+func ReadInput(cmd *cobra.Command, path string, limit int64) (b []byte, err error) {
 	in, err := OpenSource(cmd, path)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = in.Close() }()
-	b, err := io.ReadAll(in)
-	if err != nil && cmd.Context().Err() == nil {
-		err = problem.File(path, err)
+	if in.Size <= limit {
+		b, err = io.ReadAll(io.LimitReader(in, limit+1))
+	}
+	if path == "-" {
+		path = "standard input"
+	}
+	switch {
+	case max(in.Size, int64(len(b))) > limit:
+		return nil, problem.New("check that it is the right file, or split it", "%s is larger than the limit of %s", path, units.Bytes(uint64(limit)))
+	case err != nil && cmd.Context().Err() == nil:
+		return nil, problem.File(path, err)
 	}
 	return b, err
 }

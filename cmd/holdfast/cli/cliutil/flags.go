@@ -14,7 +14,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/feature/delivery/document"
 	"github.com/holdfast-db/holdfast/feature/delivery/keydir"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -250,20 +249,9 @@ func GivenFlags(cmd *cobra.Command, names ...string) (given []string) {
 	return given
 }
 
-// AcceptYes adds a hidden --yes to a command that asks only about effects, because scripts pass that flag to every change.
-func AcceptYes(cmd *cobra.Command) {
-	cmd.Flags().Bool("yes", false, "has no effect")
-	cmd.Flags().Lookup("yes").Hidden = true
-}
-
 // HasEmptySegment reports whether name has two slashes in a row. The slashes of a URL do not count.
 func HasEmptySegment(name string) bool {
 	return strings.Contains(strings.ReplaceAll(name, "://", ":"), "//")
-}
-
-// IsClientFlags reports whether flags are set, and are not just the type of a document's value.
-func IsClientFlags(flags uint64) bool {
-	return flags != 0 && !document.HasType(flags)
 }
 
 // AddFilterFlags adds the flags that select the files of a directory.

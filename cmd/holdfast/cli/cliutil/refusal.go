@@ -22,6 +22,19 @@ func (r *Refusal) Error() string {
 	return "nothing was changed; to accept these effects, run: " + r.Command
 }
 
+// DoubtsKey is the context key for the errors of a dry run, a *[]error.
+type DoubtsKey struct{}
+
+// Doubt returns err, which may be nil. A dry run continues instead, so that it can report all errors, and fails at its end.
+func Doubt(cmd *cobra.Command, err error) error {
+	found, ok := cmd.Context().Value(DoubtsKey{}).(*[]error)
+	if err == nil || !ok || !AllSet(cmd, "dry-run") {
+		return err
+	}
+	*found = append(*found, err)
+	return nil
+}
+
 // ArgsKey is the context key for the command-line arguments, a []string.
 type ArgsKey struct{}
 

@@ -17,39 +17,23 @@ import (
 )
 
 var (
-	isAgeKey = regexp.MustCompile(`^(#.*\n|\s)*AGE-SECRET-KEY-`).Match
-	// A generated cluster secret is 32 bytes in base64, so its last character has only four bits.
-	isClusterSecret = onlyLinesOf(`[\w-]{42}[AEIMQUYcgkosw048]`).Match
-	// isOtherSecret matches a token, a JSON Web Token, a private key, or the output of openssl rand.
-	isOtherSecret = regexp.MustCompile(`^\s*(` + uuidPattern + `$|eyJ[\w-]+\.eyJ|hfjoin_|-----BEGIN |[0-9a-f]{32,}$|[\w+/]{42,}=+$)`).MatchString
-	isSecretFlag  = regexp.MustCompile(`(secret|token|identity)-file$|(tls|client)-key$`).MatchString
-	credentials   = onlyLinesOf(`(\w+=)?[\w+/.-]{32,}=*`)
+	// isSecret matches a cluster secret, a token, a JSON Web Token, a private key, or the output of openssl rand.
+	isSecret = regexp.MustCompile(`^\s*([\w-]{43}$|[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$|` +
+		`eyJ[\w-]+\.eyJ|hfjoin_|AGE-SECRET-KEY-|-----BEGIN |[0-9a-f]{32,}$|[\w+/]{42,}=+$)`).MatchString
+	isSecretFlag = regexp.MustCompile(`(secret|token|identity)-file$|(tls|client)-key$`).MatchString
+	credentials  = regexp.MustCompile(`^\x{feff}?(#.*\n|\s)*((\w+=)?[\w+/.-]{32,}=*[ \t\r]*(\n|$)(#.*|\s)*)+$`)
 )
-
-// onlyLinesOf matches a text in which every line matches pattern, apart from comments and empty lines.
-func onlyLinesOf(pattern string) *regexp.Regexp {
-	return regexp.MustCompile(`^\x{feff}?(#.*\n|\s)*(` + pattern + `[ \t\r]*(\n|$)(#.*|\s)*)+$`)
-}
 
 // MayBeCredential reports whether text consists of long words such as tokens and secrets, which an error must not quote.
 func MayBeCredential(text []byte) bool { return credentials.Match(text) }
 
-// SecretKind names the secret that a file's contents look like, or returns "". It knows the secrets that
-// give access to all of a cluster's data.
-func SecretKind(text []byte) string {
-	if isAgeKey(text) || isClusterSecret(text) {
-		return StrayKind("", text)
-	}
-	return ""
-}
-
-// checkSecretPath rejects a secret in a flag that names the file with that secret. Errors, logs and support bundles quote such paths.
+// checkSecretPath keeps a secret out of the error for a missing file. Errors, logs and support bundles quote such paths.
 func checkSecretPath(f *pflag.Flag) error {
 	if !isSecretFlag(f.Name) {
 		return nil
 	}
 	for _, path := range FlagValues(f) {
-		if _, err := os.Lstat(path); err != nil && (SecretKind([]byte(path)) != "" || isOtherSecret(path)) {
+		if _, err := os.Lstat(path); err != nil && isSecret(path) {
 			return problem.New("put the secret in a file, and name that file", "--%s seems to hold a secret instead of a path", f.Name)
 		}
 	}
@@ -67,7 +51,7 @@ func FileHead(path string) []byte {
 		return nil
 	}
 	defer func() { _ = f.Close() }()
-	head, _ := io.ReadAll(io.LimitReader(f, signatureSize))
+	head, _ := io.ReadAll(io.LimitReader(f, 8<<10))
 	return head
 }
 

@@ -43,20 +43,6 @@ func TestSendFile_KeepsTTLs(t *testing.T) {
 	}
 }
 
-func TestSave_AsksBeforeReplacingKeysWithNone(t *testing.T) {
-	l := clitest.NewNode(t)
-	clitest.StartNodeWithKeys(t, l)
-	for _, args := range [][]string{{"kv", "export", "--allow-empty", "-o"}, {"snapshot", "save"}} {
-		args = append(args, filepath.Join(t.TempDir(), "file"))
-		l.Request("PUT", "/v1/kv/app/a", "1")
-		clitest.Succeed(t, args...)
-		l.Request("DELETE", "/v1/kv/app/a", "")
-		clitest.WantOnStderr(t, 1, "nothing was changed", args...)
-		clitest.Succeed(t, append(args, "--allow=mass-delete", "--yes")...)
-		clitest.Succeed(t, args...)
-	}
-}
-
 func TestMirror_StopsIfARestoreRemovesMostKeys(t *testing.T) {
 	long.Skip(t)
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a")
@@ -70,16 +56,6 @@ func TestMirror_StopsIfARestoreRemovesMostKeys(t *testing.T) {
 	clitest.Succeed(t, "snapshot", "restore", file, "--http-addr", source, "--yes", "--allow=mass-delete")
 	clitest.WantOnStderr(t, 1, "nothing was deleted", "copy", "jobs", "switch", "m")
 	clitest.Run(t, "", "kv", "list").WantOutput(t, "app/a\napp/b\napp/c\n")
-}
-
-func TestKVExport_ReportsKeysThatLoseTheirSession(t *testing.T) {
-	l := clitest.NewNode(t)
-	clitest.StartNodeWithKeys(t, l, "plain/a")
-	l.Request("PUT", "/v1/kv/app/leader?acquire="+strings.TrimSpace(clitest.Succeed(t, "session", "create").Out), "1")
-	clitest.WantOnStderr(t, 0, "a session holds app/leader", "kv", "export")
-	if r := clitest.Succeed(t, "kv", "export", "plain/"); r.Err != "" {
-		t.Errorf("%+v", r)
-	}
 }
 
 func TestJobsSwitch_StopsWhileTheSourceHasLocks(t *testing.T) {

@@ -1,45 +1,56 @@
 package effectstest
 
 import (
-	"encoding/json"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
-	"github.com/holdfast-db/holdfast/feature/backup/journal"
 	"github.com/holdfast-db/holdfast/feature/delivery/keyfile"
+	"github.com/holdfast-db/holdfast/internal/testutil/long"
 )
 
-func TestKVPull_GuardsASavedTokenInACopiedDirectory(t *testing.T) {
-	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "deleted/a", "changed/app.token")
-	for _, line := range []string{"kv pull --prune --yes deleted/ ", "kv pull changed/ "} {
-		files := map[string]string{"a": "1", "app.token": "d209870b-c380-404b-b4e7-f38723b65051\n"}
-		clitest.WantLine(t, line+clitest.DirWith(t, files), 1, "a saved token")
-		clitest.WantLine(t, line+clitest.DirWith(t, files)+" --force", 0, "te app.token")
-	}
-}
-
-func TestOutput_GuardsAFileWithManyMoreKeys(t *testing.T) {
-	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "a/1")
-	t.Chdir(t.TempDir())
-	for _, line := range []string{"kv export a/ -o e", "snapshot save s"} {
-		clitest.SucceedLines(t, "kv put a/2 1", line+"2", "kv put a/3 1", line, line+"3", "kv delete a/2", "kv delete a/3")
-		clitest.WantLine(t, line, 1, "mass-delete")
-		clitest.WantNoWarning(t, line+"2", line+"3 --allow mass-delete")
-	}
-}
-
-func TestOutput_RestrictsPublicFilesAndKeepsFilesOfABackup(t *testing.T) {
-	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "a/1")
-	manifest, _ := json.MarshalIndent(journal.Manifest{}, "", "  ")
-	const stem = "70ec2848-e1-t1.3-000000000002-000000000003-20261229T104215.582321634Z-1s-057c73c89f9a287487b1b79c5f66b958-cd9b2a1f79c15326"
-	files := map[string]string{"manifest.json": string(manifest), stem + ".base": "\x1f\x8b", stem + ".segment": "x"}
-	t.Chdir(clitest.DirWith(t, files))
-	for _, line := range []string{"kv export a/ -o ", "snapshot save "} {
-		for name := range files {
-			clitest.WantLine(t, line+name, 1, "a backup or journal")
+func TestOutput_KeepsAPreviousFileThatHasOtherData(t *testing.T) {
+	long.Skip(t)
+	clitest.StartInDirWithKeys(t, "a/1 b/1")
+	clitest.SucceedLines(t, "kv export -o foreign.json", "snapshot save foreign.snap")
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "a/1", "a/2", "b/1")
+	clitest.SucceedLines(t, "kv put a/1 2", "kv export -o all.json", "snapshot save all.snap", "backup journal keygen backup.key")
+	clitest.SucceedLines(t, "kv put a/3 1", "kv put a/4 1", "kv put a/5 1", "kv put a/6 1", "kv export -o large.json", "snapshot save large.snap")
+	clitest.SucceedLines(t, "kv delete a/3", "kv delete a/4", "kv delete a/5", "kv delete a/6", "snapshot save newer.snap")
+	for _, c := range []struct{ line, previous, reason string }{
+		{"kv export -o f", "all.json", ""},
+		{"kv export -o f", "large.json", "has 7 keys"},
+		{"kv export -o f", "foreign.json", "of cluster"},
+		{"kv export -o f", "all.snap", "not a complete export"},
+		{"kv export -o f", "backup.key", "not a complete export"},
+		{"kv export a/ -o f", "all.json", "has keys outside"},
+		{"kv export none/ --allow-empty -o f", "all.json", "has keys outside"},
+		{"snapshot save f", "all.snap", ""},
+		{"snapshot save f --allow mass-delete", "large.snap", "has 7 keys"},
+		{"snapshot save f", "foreign.snap", "of cluster"},
+		{"snapshot save f", "backup.key", "not a complete snapshot"},
+		{"restore --from all.snap -o f", "newer.snap", "later index"},
+		{"restore --from all.snap --prefix a/ -o f", "all.snap", "covers more"},
+	} {
+		previous := clitest.ContentsOf(c.previous)
+		clitest.EditFile(t, "f", string(previous))
+		clitest.WantLine(t, c.line, 0, c.reason)
+		clitest.WantNoWarning(t, c.line) // The next night keeps no further file.
+		kept, _ := filepath.Glob("f.previous-*")
+		if len(kept) != min(len(c.reason), 1) || (len(kept) == 1 && !clitest.FileEquals(kept[0], previous)) {
+			t.Fatalf("%s over %s has kept %q", c.line, c.previous, kept)
 		}
+		for _, name := range kept {
+			_ = os.Remove(name)
+		}
+	}
+}
+
+func TestOutput_RestrictsAPublicFile(t *testing.T) {
+	clitest.StartInDirWithKeys(t, "a/1")
+	for _, line := range []string{"kv export a/ -o ", "snapshot save "} {
 		clitest.EditFile(t, "public", "old")
 		if err := os.Chmod("public", 0o644); err != nil {
 			t.Fatal(err)
@@ -96,17 +107,4 @@ func TestCopies_GuardTheCombinedPoliciesOfAToken(t *testing.T) {
 		clitest.WantLine(t, line, 1, accessor)
 	}
 	clitest.WantNoWarning(t, "copy send app/ --to here/new/ --except app/secret/", "copy send app/ --to here/closed/", "copy send app/ --to here/new/ --allow expose")
-}
-
-func TestOutput_ReplacesAnotherKindOfFileOnlyWithForce(t *testing.T) {
-	clitest.StartInDirWithKeys(t, "a/1")
-	const line = "kv export a/ -o f"
-	clitest.SucceedLines(t, line)
-	for _, text := range []string{"\x1f\x8b", clitest.Succeed(t, "snapshot", "save", "-").Out} {
-		clitest.EditFile(t, "f", text)
-		clitest.WantLine(t, line, 1, "another file")
-		if !clitest.FileEquals("f", []byte(text)) {
-			t.Error("the file is lost")
-		}
-	}
 }

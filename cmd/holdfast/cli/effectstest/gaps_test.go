@@ -93,7 +93,7 @@ func TestSend_CountsTheDeletesOfASelection(t *testing.T) {
 	clitest.Run(t, "m/c", strings.Fields("copy send m/ --to here/n/ --mode repair --yes --keys -")...).WantResult(t, 0, "1 deleted")
 	clitest.WantNoWarning(t, "copy send m/ --to here/n/ --mode move --yes")
 	clitest.WantLine(t, replay, 1, "overwrite")
-	clitest.WantLine(t, replay+" --dry-run", 0, "mass-delete")
+	clitest.WantLine(t, replay+" --dry-run", 1, "mass-delete")
 	clitest.WantNoWarning(t, "kv put m/other 1")
 	clitest.Run(t, "m/a\nm/b", strings.Fields("copy send m/ --to here/n/ --mode repair --yes --keys -")...).WantResult(t, 1, "mass-delete")
 	clitest.WantLine(t, replay+" --allow mass-delete,overwrite", 0, "2 deleted")

@@ -214,7 +214,6 @@ func TestBulkCopies_CheckTheOriginOnlyWhereItMatters(t *testing.T) {
 		clitest.WantLine(t, line+" --yes --allow mismatch --from "+backup+" --http-addr "+f.target, 1, "expose")
 	}
 	partial := "kv export partial/ --partial -o full.json --token " + f.team
-	clitest.WantLine(t, partial, 1, "overwrite")
-	clitest.SucceedLines(t, partial+" --allow overwrite", partial)
+	clitest.WantLine(t, partial, 0, "this export is partial")
 	clitest.WantLine(t, "copy send wider/ --to "+f.target, 1, "expose")
 }

@@ -58,15 +58,3 @@ func TestRestore_OfAPrefixDoesNotExposeProtectedKeys(t *testing.T) {
 		}
 	}
 }
-
-func TestSnapshotSave_KeepsTheFileOfAnotherCluster(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "home.snap")
-	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a")
-	clitest.Succeed(t, "snapshot", "save", file)
-	clitest.Succeed(t, "snapshot", "save", file)
-	before := clitest.Run(t, "", "snapshot", "inspect", file).Out
-	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "other/a")
-	clitest.WantOnStderr(t, 1, "mismatch", "snapshot", "save", file, "--yes")
-	clitest.Run(t, "", "snapshot", "inspect", file).WantOutput(t, before)
-	clitest.Succeed(t, "snapshot", "save", file, "--allow=mismatch,mass-delete")
-}

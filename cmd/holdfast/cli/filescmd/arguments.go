@@ -36,14 +36,10 @@ func checkWholeStore(cmd *cobra.Command, prefix string) error {
 	return needFlag(cmd, "all", `the prefix "/" selects every key`, "check for an unset shell variable")
 }
 
-// needFlag returns an error unless the named flag is set. A dry run only warns.
+// needFlag returns an error unless the named flag is set.
 func needFlag(cmd *cobra.Command, flag, cause, advice string) error {
-	switch mistake := problem.New(advice+", or add --"+flag, "%s", cause); {
-	case cliutil.AllSet(cmd, flag):
-	case cliutil.AllSet(cmd, "dry-run"):
-		cliutil.Warner(cmd)(mistake.Error())
-	default:
-		return mistake
+	if cliutil.AllSet(cmd, flag) {
+		return nil
 	}
-	return nil
+	return cliutil.Doubt(cmd, problem.New(advice+", or add --"+flag, "%s", cause))
 }

@@ -14,7 +14,6 @@ import (
 	"golang.org/x/text/encoding/charmap"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
-	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/delivery/document"
 	"github.com/holdfast-db/holdfast/feature/delivery/origin"
 	"github.com/holdfast-db/holdfast/feature/delivery/upload"
@@ -56,12 +55,11 @@ holdfast kv sync.`,
 				return err
 			}
 			defer func() { _ = in.Close() }()
-			var effects command.Plan
-			source, err := readDocument(cmd, in, args[0], name, format, prefix, number, &effects)
+			source, err := readDocument(cmd, in, args[0], name, format, prefix, number)
 			if err != nil {
 				return err
 			}
-			return flags.run(cmd, *source, effects)
+			return flags.run(cmd, *source)
 		},
 	}
 	flags.add(cmd, "file")
@@ -73,7 +71,7 @@ holdfast kv sync.`,
 }
 
 // readDocument returns the contents of in, which was opened from path. Messages refer to the file by name.
-func readDocument(cmd *cobra.Command, in *cliutil.Source, path, name, formatFlag, prefix string, number int, effects *command.Plan) (*upload.Source, error) {
+func readDocument(cmd *cobra.Command, in *cliutil.Source, path, name, formatFlag, prefix string, number int) (*upload.Source, error) {
 	format, err := formatOf(cmd, formatFlag, path, "")
 	if err != nil {
 		return nil, err
@@ -94,9 +92,6 @@ func readDocument(cmd *cobra.Command, in *cliutil.Source, path, name, formatFlag
 	}
 	if err != nil {
 		return nil, problem.New(cliutil.SaveAsUTF8, "%s: %w", name, err)
-	}
-	if kind := cliutil.StrayKind(path, text); kind != "" {
-		effects.Note(command.EffectExpose, "a file that looks like "+kind+" is stored", name)
 	}
 	source := &upload.Source{Name: name, Prefix: prefix, Format: format}
 	source.ReadOrigin(in.File())

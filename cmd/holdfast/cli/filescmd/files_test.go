@@ -170,7 +170,7 @@ func TestKVFiles(t *testing.T) {
 		put("team/a", "1")
 		put("team/lock", "me", client.Acquire(session.ID))
 		dir := clitest.DirWith(t, map[string]string{"a": "1"})
-		kv("sync", dir, "team", "--prune").WantResult(t, 0, "no changes", "locked keys are not deleted: team/lock")
+		kv("sync", dir, "team", "--prune").WantResult(t, 0, "no changes", "keep team/lock (locked)")
 		kv("sync", clitest.DirWith(t, map[string]string{"lock": "x"}), "team").WantError(t, "locked by session")
 		clitest.Run(t, "lock: {x: 1}", "kv", "load", "--format=yaml", "-", "team").WantError(t, "locked by session")
 		clitest.Run(t, `key "team/a" { policy = "write" }`, "acl", "policy", "put", "one", "-")

@@ -118,8 +118,7 @@ type fileSync struct {
 	bypasses   bool // is set if the target was installed with hooks, and this command has none
 
 	confirmer hooks.Confirmer
-	confirmed string          // the digest of the last version that needs no further confirmation
-	noted     map[string]bool // see warnOfDroppedAttributes
+	confirmed string // the digest of the last version that needs no further confirmation
 	// started is set once a version has passed the checks of access, and written once one has been stored.
 	started, written bool
 }
@@ -153,11 +152,10 @@ func (f *followFlags) run(cmd *cobra.Command, prefixes []string, target followTa
 		cmd:         cmd,
 		target:      target,
 		prefixes:    prefixes,
-		noted:       map[string]bool{},
 	}
 	f.prefix = mergedPrefix(prefixes)
 	for _, prefix := range prefixes {
-		r.layers = append(r.layers, &layer{prefix: prefix, special: map[string]bool{}})
+		r.layers = append(r.layers, &layer{prefix: prefix})
 	}
 
 	r.warnings.Output = cmd.ErrOrStderr()
@@ -261,7 +259,7 @@ func (f *fileSync) update(v version) error {
 	case err == nil:
 		f.written, f.writtenAt = true, v.meta.Index
 		for _, l := range f.layers {
-			l.hadKeys, l.special = l.hasKeys(), map[string]bool{}
+			l.hadKeys = l.hasKeys()
 		}
 		f.warnings.Succeeded()
 	case !f.watch || (first && !outlasts) || f.cmd.Context().Err() != nil:
@@ -283,7 +281,6 @@ func (f *fileSync) write(v version) (outlasts bool, err error) {
 		return f.target.write(v.meta, func(o origin.Record) {
 			o.Prefix = f.prefix
 			origin.Write(cliutil.DataOutput(f.cmd), cmp.Or(f.target.path, "-"), func() origin.Record { return f.source(o) })
-			f.warnOfDroppedAttributes(o)
 		})
 	}
 	if f.installer != nil {

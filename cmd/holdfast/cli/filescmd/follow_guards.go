@@ -8,10 +8,8 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/client"
-	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/consistency"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/feature/delivery/origin"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -101,30 +99,6 @@ func (f *fileSync) checkCounts(v version) error {
 		}
 	}
 	return nil
-}
-
-// warnOfDroppedAttributes names the newly written keys that have more than a value. It prints each message once.
-func (f *fileSync) warnOfDroppedAttributes(o origin.Record) {
-	report := func(message string, has func(command.Record) bool) {
-		var keys []string
-		for _, l := range f.layers {
-			for key := range l.special {
-				r, _ := l.view.Get(key)
-				if has(r) && (!o.Directory || !o.Omits(strings.TrimPrefix(key, o.Prefix))) {
-					keys = append(keys, key)
-				}
-			}
-		}
-		if len(keys) > 0 && !f.noted[message] {
-			f.noted[message] = true
-			slices.Sort(keys)
-			fmt.Fprintf(f.cmd.ErrOrStderr(), message, cliutil.Printable(cliutil.Some(keys, cliutil.NamesShown)))
-		}
-	}
-	report("warning: the output lacks the TTLs or flags of %s; holdfast kv export keeps them\n",
-		func(r command.Record) bool { return r.TTL != 0 || cliutil.IsClientFlags(r.Flags) })
-	report("warning: %s may end with a session, but keys that are created from the output are permanent\n",
-		func(r command.Record) bool { return r.Session != "" })
 }
 
 // confirmDeleted returns an error unless the keys that l has lost since its last check have been deleted.

@@ -108,7 +108,7 @@ func TestKVFiles_Guards(t *testing.T) {
 		run("acl token create --write-prefix app/ --read-prefix app/sub/").WantResult(t, 0, `cannot write under "app/sub/"`)
 		run("acl token create --read-prefix app/*").WantResult(t, 1, "not a wildcard")
 		run("acl token create --read-prefix /").WantError(t, `key_prefix ""`)
-		run("kv sync --dry-run", clitest.DirWith(t, map[string]string{"a": strings.Repeat("x", 524289)}), "big").WantResult(t, 0, "524289 bytes")
+		run("kv sync --dry-run", clitest.DirWith(t, map[string]string{"a": strings.Repeat("x", 524289)}), "big").WantResult(t, 1, "524289 > 524288 bytes")
 	})
 
 	t.Run("a pipe without a reader can be interrupted", func(t *testing.T) {

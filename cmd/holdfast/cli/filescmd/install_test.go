@@ -348,7 +348,7 @@ func TestKVPull_NoticesARunWithoutTheHooks(t *testing.T) {
 	s.Put("app/sub/new", "x")
 	plain := []string{"kv", "pull", "app/", work + "/conf"}
 	clitest.Run(t, "", plain...).WantResult(t, 1, "installed with hooks")
-	clitest.Succeed(t, append(plain, "--dry-run")...)
+	clitest.Run(t, "", append(plain, "--dry-run")...).WantResult(t, 1, "installed with hooks")
 	clitest.Succeed(t, append(plain, "--force")...)
 	clitest.Run(t, "", pullWithHooks(work)...).WantResult(t, 1, "--reload failed")
 	awaitFile(t, work+"/loaded", "1,reload,1,")

@@ -20,9 +20,8 @@ type layer struct {
 	prefix string
 	// view is the newest view, and checked the last that has passed checkAccess.
 	view, checked *client.CacheView
-	// hadKeys is the result of hasKeys at the last write. special holds the keys with more than a value that have changed since.
+	// hadKeys is the result of hasKeys at the last write.
 	hadKeys bool
-	special map[string]bool
 
 	// checkAccess maintains the remaining fields.
 	partial bool
@@ -35,17 +34,6 @@ func (l *layer) isCopying() bool { return l.gaps != nil && l.gaps.Unfinished }
 func (l *layer) hasKeys() bool {
 	folder, exists := l.view.Get(l.prefix)
 	return l.view.Len() > 1 || (l.view.Len() == 1 && (!exists || folder.Flags != 0))
-}
-
-// take makes view the newest one.
-func (l *layer) take(view *client.CacheView) {
-	for key, r := range view.Since(l.view) {
-		delete(l.special, key)
-		if r != nil && (r.TTL != 0 || r.Flags != 0 || r.Session != "") {
-			l.special[key] = true
-		}
-	}
-	l.view = view
 }
 
 // version describes the keys of all layers at one revision.
@@ -72,7 +60,7 @@ func (f *fileSync) take(keys source.Snapshot) version {
 	v := f.target.offer(keys)
 	v.meta, v.indexes = keys[0].Meta(), loop.Indexes{}
 	for i, l := range f.layers {
-		l.take(keys[i])
+		l.view = keys[i]
 		v.indexes[l.prefix] = keys[i].Meta().Index
 	}
 	v.meta.Index = keys.Index()

@@ -50,14 +50,6 @@ func TestPrune_SaysHowToUndoIt(t *testing.T) {
 	clitest.Succeed(t, "kv", "get", "app/b")
 }
 
-func TestOutput_GuardsTheWrongPrefix(t *testing.T) {
-	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a", "apple/a")
-	t.Chdir(t.TempDir())
-	clitest.WantNoWarning(t, "kv export app/ -o f", "kv export app/ -o f", "kv export -o f", "snapshot save s")
-	clitest.WantLine(t, "kv export apple/ -o f", 1, "mismatch")
-	clitest.WantNoWarning(t, "kv export app/ -o f --allow mismatch", "restore --from s --prefix app -o all --all", "restore --from s --prefix apple -o one")
-}
-
 func TestWrites_GuardAttributesAndLocks(t *testing.T) {
 	l := clitest.NewNode(t)
 	clitest.StartNodeWithKeys(t, l)
@@ -127,16 +119,6 @@ func TestKV_NamesWhatASiteLacks(t *testing.T) {
 	clitest.WantOnStderr(t, 0, "out of date", "kv", "list")
 	clitest.WantNoWarning(t, "kv get a --stale")
 	clitest.WantOnStderr(t, 0, "shop-1", "kv", "put", "a", "1", "--await", "all")
-}
-
-func TestKVExport_GuardsTheFileOfAnotherCluster(t *testing.T) {
-	t.Chdir(t.TempDir())
-	clitest.NeedExtendedAttributes(t)
-	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a")
-	clitest.WantNoWarning(t, "kv export app/ -o f", "kv export app/ -o f")
-	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a")
-	clitest.WantLine(t, "kv export app/ -o f", 1, "but this is cluster")
-	clitest.WantNoWarning(t, "kv export app/ -o f --allow mismatch", "kv export app/ -o f")
 }
 
 func TestImports_GuardHeldKeys(t *testing.T) {

@@ -73,19 +73,14 @@ type plannedChange struct {
 
 // check rejects flags that would have no effect, and returns the options for the write.
 func (f *planFlags) check(cmd *cobra.Command) ([]client.WriteOption, error) {
-	switch {
-	case f.yes && !f.prune:
-		return nil, problem.New("add --prune, or remove the flag", "--yes only applies to --prune")
-	case f.exitCode && !f.dryRun:
+	if f.exitCode && !f.dryRun {
 		return nil, problem.New("add --dry-run, or remove the flag", "--exit-code only applies to --dry-run")
-	case f.dryRun && (f.waits.Wanted() || cmd.Flags().Changed("cas")):
-		return nil, problem.New("remove one of them", "--dry-run writes nothing, and cannot be used with --cas, --await or --journaled")
 	}
 	return f.waits.Options(cmd)
 }
 
-// run compares the source with its prefix, shows the difference, and applies it. It adds to the effects that the caller has found.
-func (f *planFlags) run(cmd *cobra.Command, source upload.Source, effects command.Plan) error {
+// run compares the source with its prefix, shows the difference, and applies it.
+func (f *planFlags) run(cmd *cobra.Command, source upload.Source) error {
 	prefix := source.Prefix
 	opts, err := f.check(cmd)
 	if err != nil {
@@ -94,7 +89,7 @@ func (f *planFlags) run(cmd *cobra.Command, source upload.Source, effects comman
 	if len(source.Records) == 0 && !f.allowEmpty {
 		return problem.New("check the path, or add --allow-empty", "%s contains nothing to store%s", source.Name, describeSkipped(source.Skipped, "; skipped "))
 	}
-	if strings.Contains(strings.ReplaceAll(prefix, "://", ":"), "//") {
+	if cliutil.HasEmptySegment(prefix) {
 		if err := needFlag(cmd, "allow-empty", fmt.Sprintf("%q has an empty segment", prefix), "check for an unset shell variable"); err != nil {
 			return err
 		}
@@ -120,28 +115,23 @@ func (f *planFlags) run(cmd *cobra.Command, source upload.Source, effects comman
 	if source.IsDocument() {
 		warnOfValueSchemas(cmd, c, source)
 	}
-	if err := plan.CheckSize(); err != nil {
-		return problem.New("deploy to narrower prefixes, or write the keys in several revisions with holdfast kv import, which also reads a directory",
-			"nothing was changed, because %w", err)
-	}
-	if f.dryRun {
-		report.Revision = reviewedRevision(cmd.Context(), c, prefix, listing)
-		if err := checkSchemas(cmd, plan); err != nil {
-			return err
-		}
-	}
-
-	ctx, err := f.confirm(cmd, source, plan, effects)
+	ctx, err := f.confirm(cmd, c, source, plan)
 	if err != nil {
 		return err
 	}
-	if !f.dryRun {
-		if report.Index, err = f.apply(ctx, cmd, c, source, plan, opts); err != nil {
-			return err
-		}
-		if err := consistency.AwaitRequired(cmd.Context(), cmd, c, prefix, report.Index); err != nil {
-			return err
-		}
+	if f.dryRun {
+		report.Revision = reviewedRevision(cmd.Context(), c, prefix, listing)
+	}
+	if err = plan.CheckSize(); err != nil {
+		err = cliutil.Doubt(cmd, problem.New("deploy to narrower prefixes, or write the keys in several revisions with holdfast kv import, which also reads a directory",
+			"nothing was changed, because %w", err))
+	} else if f.dryRun {
+		err = try(cmd, plan, opts)
+	} else if report.Index, err = f.apply(ctx, cmd, c, source, plan, opts); err == nil {
+		err = consistency.AwaitRequired(cmd.Context(), cmd, c, prefix, report.Index)
+	}
+	if err != nil {
+		return err
 	}
 	if err := f.conn.Line(cmd, report, "%s", summarizePlan(report, plan)); err != nil || !f.exitCode || len(plan.Changes) == 0 {
 		return err
@@ -183,26 +173,19 @@ func (f *planFlags) checkListing(cmd *cobra.Command, source upload.Source, liste
 	return checkExcludes(cmd, source.Filter.Exclude, source.Name, prefix, slices.Values(listed))
 }
 
-// confirm adds the effects of the plan to the given ones, and reviews them all.
-func (f *planFlags) confirm(cmd *cobra.Command, source upload.Source, plan *upload.Plan, effects command.Plan) (context.Context, error) {
-	found, err := plan.Effects(cmd.Context())
+// confirm reviews the effects of the plan.
+func (f *planFlags) confirm(cmd *cobra.Command, c *client.Client, source upload.Source, plan *upload.Plan) (context.Context, error) {
+	effects, err := plan.Effects(cmd.Context())
 	if err != nil {
 		return nil, err
 	}
-	effects.Merge(found)
+	secrets := review.Secrets{Client: c}
+	for _, change := range plan.Changes {
+		secrets.Add(cmd.Context(), change.Key, change.New.Value, change.Old.Value)
+	}
+	effects.Merge(secrets.Effects(cmd.Context(), source.Prefix))
 	if !slices.ContainsFunc(source.Records, document.HasValue) { // Only then does --allow-empty state the deletions.
 		review.AcceptWith(cmd, "allow-empty", command.EffectMassDelete)
-	}
-	for _, change := range plan.Changes {
-		// A document names each of its values, but a directory may have a stray file.
-		kind := cliutil.StrayKind(change.Key, change.New.Value)
-		if kind != "" && kind != cliutil.StrayKind(change.Key, change.Old.Value) && !source.IsDocument() {
-			effects.Note(command.EffectExpose, "a file that looks like "+kind+" is stored", change.Key)
-		}
-		if size := uint64(len(change.New.Value)); size > command.DefaultMaxValue && f.dryRun {
-			fmt.Fprintf(cmd.ErrOrStderr(), "warning: the value of %q has %d bytes, so the real run fails unless the nodes' --max-value is raised from its default of %d\n",
-				change.Key, size, command.DefaultMaxValue)
-		}
 	}
 	var action string
 	if n := plan.Count(keysync.Delete); f.prune && n > 0 && cliutil.MustConfirm(cmd, f.yes) {
@@ -252,6 +235,9 @@ func (f *planFlags) show(cmd *cobra.Command, r planReport) error {
 	notes := cmd.ErrOrStderr()
 	if !f.conn.JSON {
 		err := cliutil.Buffered(cmd.OutOrStdout(), func(w io.Writer) error {
+			for _, key := range r.Locked {
+				fmt.Fprintf(w, "keep %s (locked)\n", key)
+			}
 			for _, c := range r.Changes {
 				fmt.Fprintf(w, "%s %s\n", c.Action, c.Key)
 				for line := range strings.Lines(c.Diff) {
@@ -269,9 +255,6 @@ func (f *planFlags) show(cmd *cobra.Command, r planReport) error {
 		if len(r.Extra) > 0 {
 			fmt.Fprintf(notes, "kept %s that --prune would delete: %s\n", units.Plural(len(r.Extra), "key"), cliutil.Some(r.Extra, cliutil.NamesShown))
 		}
-	}
-	if len(r.Locked) > 0 {
-		fmt.Fprintf(notes, "warning: locked keys are not deleted: %s\n", cliutil.Some(r.Locked, cliutil.NamesShown))
 	}
 	return nil
 }

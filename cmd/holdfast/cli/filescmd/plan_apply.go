@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/consistency"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/review"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/undohint"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/delivery/keysync"
@@ -48,6 +49,18 @@ func (f *planFlags) apply(
 		undohint.PrintChange(cmd, source.Prefix, meta.Index)
 	}
 	return meta.Index, f.waits.CheckWrite(meta)
+}
+
+// try sends the request of apply as a dry run. Its effects are among those that confirm has shown.
+func try(cmd *cobra.Command, plan *upload.Plan, opts []client.WriteOption) error {
+	found, err := review.Check(cmd, func(ctx context.Context) error {
+		_, err := plan.Send(ctx, opts...)
+		return err
+	})
+	if err == nil {
+		_, err = review.Confirm(cmd, command.Plan{Unchecked: found.Unchecked}, "")
+	}
+	return err
 }
 
 // explain says what has become of the changes after a deploy has failed with err.

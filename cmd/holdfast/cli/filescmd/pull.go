@@ -45,7 +45,6 @@ type puller struct {
 	last        *keydir.Result
 	noted       origin.KeyNote                 // the part of the last write's notes that is the same for all files
 	tried       func() (*keydir.Result, error) // see trial
-	past        pastValues
 
 	view    *client.CacheView // the keys that the writer has been given
 	summary keySummary        // of those
@@ -83,13 +82,7 @@ key does not replace a local file. Other files are deleted only with --prune.
 			}
 
 			p.writer.Warn, p.writer.Confirm = cliutil.Warner(cmd), cliutil.OwnerGuard
-			p.writer.Protect = func(name string, next []byte) error {
-				p.warnIfPublic(cmd, name, next)
-				if !p.isPulled(name) {
-					return cliutil.CheckStrayFile(cmd, p.path(name), next, func() (bool, bool) { return p.wasPulled(cmd.Context(), name, next) })
-				}
-				return nil
-			}
+			p.writer.Replaces = func(name string, next []byte) { p.warnIfPublic(cmd, name, next) }
 			p.writer.Pulled, p.writer.KeepsFiles = p.isPulled, !p.watch && !p.hooks.Any()
 
 			return p.run(cmd, []string{p.prefix}, followTarget{
@@ -128,8 +121,6 @@ func (p *puller) configure(prefix, dir string) (err error) {
 		return problem.New("remove one of them", "--dry-run cannot be used with --watch")
 	case p.hooks.Any() && p.dryRun:
 		return problem.New("remove one of them", "--dry-run cannot be used with --check, --reload or --health")
-	case p.yes && !w.Prune:
-		return problem.New("add --prune, or remove the flag", "--yes only applies to --prune")
 	}
 	if w.Mode, err = parseFileMode(p.mode); err != nil {
 		return err
@@ -166,7 +157,6 @@ func (p *puller) open(parents []string, identity string) (closeState func(), err
 
 // prepare implements followTarget.prepare.
 func (p *puller) prepare(cmd *cobra.Command) error {
-	p.past.failed = false
 	// The first pull into a directory takes it over. From then on, an unattended watch replaces only what a pull has written.
 	p.writer.SparesLocal = p.watch && p.writer.Manifest.Source != "" && !review.Allowed(cmd).Has(command.EffectOverwrite)
 	if p.last != nil {

@@ -1,8 +1,6 @@
 package filescmd
 
 import (
-	"bytes"
-	"context"
 	"fmt"
 	"os"
 	"path"
@@ -19,19 +17,6 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
-// wasPulled reports whether the named file holds the current value of its key, if any, or an earlier one. That
-// identifies the files that have no origin.KeyNote. The result known is false if history is too short to tell.
-func (p *puller) wasPulled(ctx context.Context, name string, current []byte) (pulled, known bool) {
-	contents := origin.RegularContents(p.path(name))
-	if len(current) > 0 && bytes.Equal(contents, current) {
-		return true, true
-	}
-	p.past.update(ctx, p.client, p.prefix, name, p.source(origin.Record{}).Revision)
-	pulled = contents != nil && p.past.has(p.prefix+name, contents)
-	// If the directory has an origin, writeFiles has marked the files that came from keys.
-	return pulled, pulled || p.past.complete || origin.At(p.writer.Dir).Revision != 0
-}
-
 // trial returns a dry run of the first write. Several guards need it, so it is computed only once for each version.
 func (p *puller) trial() (*keydir.Result, error) {
 	if p.tried == nil {
@@ -47,9 +32,6 @@ func (p *puller) replaced() (files []replacedFile) {
 		return nil // The write fails in the same way.
 	}
 	for i, name := range slices.Concat(r.Deleted, r.Updated) {
-		if file := p.path(name); !isLink(file) && origin.KeyNoteAt(file).Name == "" && cliutil.StrayKind(file, origin.RegularContents(file)) != "" {
-			continue // Writer.Protect has a stricter check.
-		}
 		files = append(files, replacedIn(p.writer.Dir, name, i < len(r.Deleted)))
 	}
 	return files
@@ -117,7 +99,7 @@ func (p *puller) pruning(cmd *cobra.Command, plan *command.Plan) (action string)
 	}
 	deleted, kept, foreign := len(r.Deleted), len(r.Updated)+r.Unchanged, r.Deleted
 	if deleted > kept {
-		foreign = p.foreignFiles(cmd.Context(), r.Deleted)
+		foreign = p.foreignFiles(r.Deleted)
 	}
 	if all := deleted + kept; 2*len(foreign) > all && (kept+len(r.Created) > 0 || !p.allowEmpty) {
 		summary := fmt.Sprintf("--prune deletes %d of the %d files in %s", deleted, all, p.writer.Dir)
@@ -129,21 +111,16 @@ func (p *puller) pruning(cmd *cobra.Command, plan *command.Plan) (action string)
 	return fmt.Sprintf("delete %s from %s (%s)", units.Plural(deleted, "file"), p.writer.Dir, cliutil.Printable(cliutil.Some(r.Deleted, cliutil.NamesShown)))
 }
 
-// foreignFiles returns those of the named files that are not known to come from the present source. If a complete
-// listing lacks the key of any other file, a client has deleted that key, and the deletion was reviewed there.
-func (p *puller) foreignFiles(ctx context.Context, names []string) []string {
-	last, now := origin.At(p.writer.Dir), p.source(origin.Record{})
-	if hazard, _ := (replacedFile{Record: last}).hazard(now, true); hazard != "" || now.Partial {
+// foreignFiles returns those of the named files that no pull from this cluster has written. The deletion of any other
+// file's key was reviewed at the cluster, if the listing is complete.
+func (p *puller) foreignFiles(names []string) []string {
+	now := p.source(origin.Record{})
+	if hazard, _ := (replacedFile{Record: origin.At(p.writer.Dir)}).hazard(now, true); hazard != "" || now.Partial {
 		return names
 	}
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool {
-		if note := origin.KeyNoteAt(p.path(name)); note.Name != "" || last.Revision == 0 {
-			return note.Cluster == now.Cluster && note.Prefix == now.Prefix && note.Name == name
-		}
-		_, pulled := p.writer.Manifest.Files.Entries[name] // Not every file can have a note.
-		if !pulled {
-			pulled, _ = p.wasPulled(ctx, name, nil)
-		}
-		return pulled
+		_, listed := p.writer.Manifest.Files.Entries[name] // Not every file can have a note.
+		note := origin.KeyNoteAt(p.path(name))
+		return listed || (note.Name == name && note.Cluster == now.Cluster)
 	})
 }

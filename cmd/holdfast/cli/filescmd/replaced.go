@@ -1,7 +1,6 @@
 package filescmd
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -61,8 +60,6 @@ func (f replacedFile) hazard(next origin.Record, prunes bool) (hazard string, ot
 		return fmt.Sprintf("comes from a token with the root prefix %q, but this command works under %q", f.Root, next.Root), prunes || from == to
 	case f.Cluster != "" && next.Cluster != "" && command.ShortID(f.Cluster) != command.ShortID(next.Cluster):
 		return fmt.Sprintf("was pulled from cluster %s, but this is cluster %s", f.Cluster, next.Cluster), false
-	case from != to && !otherRoot:
-		return fmt.Sprintf("was pulled from %q, but this command reads %q", cmp.Or(f.Prefix, "/"), cmp.Or(next.Prefix, "/")), false
 	}
 	return "", false
 }

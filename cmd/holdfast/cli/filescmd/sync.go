@@ -6,7 +6,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
-	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/delivery/keydir"
 	"github.com/holdfast-db/holdfast/feature/delivery/upload"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -43,7 +42,7 @@ fails if PREFIX has changed since the --dry-run that printed the revision.`,
 			if err != nil {
 				return err
 			}
-			return flags.run(cmd, source, command.Plan{})
+			return flags.run(cmd, source)
 		},
 	}
 	flags.add(cmd, "directory")

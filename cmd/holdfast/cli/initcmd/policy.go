@@ -40,7 +40,7 @@ func (c *cluster) prepareSite(ctx context.Context, role command.Role, site strin
 	switch {
 	case role == command.RoleLearner:
 		if !hasMembers && !now.Subset(site).Covers("") {
-			return nil, problem.New("use --edge, or first run holdfast sites set "+site+" --unrestricted --allow expose",
+			return nil, problem.New("use --edge, or first run holdfast sites set "+site+" --unrestricted",
 				"a learner holds all keys, which the policy %q does not allow at %s", now.Site, site)
 		}
 	case wanted == nil:

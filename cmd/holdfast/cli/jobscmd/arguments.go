@@ -52,7 +52,7 @@ func checkExcepts(cmd *cobra.Command, c *client.Client, spec *command.JobSpec) e
 	return cmp.Or(c.EndJob(context.WithoutCancel(cmd.Context()), job.ID, false), checkUnmatched(cmd, spec, job.Unmatched))
 }
 
-// checkUnmatched examines the prefixes of spec.Except that match no key. Such a prefix may be a precaution, so a script
+// checkUnmatched examines the prefixes of spec.Except that match no key. Such a prefix may be a precaution, so the command
 // continues unless it is malformed.
 func checkUnmatched(cmd *cobra.Command, spec *command.JobSpec, unmatched []string) error {
 	if len(unmatched) == 0 || cliutil.AllSet(cmd, "allow-unmatched") {
@@ -61,11 +61,7 @@ func checkUnmatched(cmd *cobra.Command, spec *command.JobSpec, unmatched []strin
 	if err := checkMalformed(cmd, spec, unmatched); err != nil {
 		return err
 	}
-	finding := fmt.Sprintf("--except %q matches no key that could be read on either side", spec.From.Prefix+unmatched[0])
-	if cliutil.Attended(cmd) {
-		return cliutil.Doubt(cmd, problem.New("check its spelling, or confirm with --allow-unmatched", "%s", finding))
-	}
-	cmd.PrintErrln("note:", finding)
+	cmd.PrintErrf("note: --except %q matches no key that could be read on either side\n", spec.From.Prefix+unmatched[0])
 	return nil
 }
 

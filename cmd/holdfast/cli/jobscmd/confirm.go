@@ -65,14 +65,27 @@ func (f *jobFlags) confirm(cmd *cobra.Command, spec *command.JobSpec, plan comma
 	shown := destroyedKeys{}
 	if f.dryRun || action != "" {
 		began := time.Now()
+		var sizes review.Sizes
 		found, err := f.listChanges(cmd, spec, func(r *jobReport) error {
-			if !f.dryRun {
-				r.observe = func(k command.KeyResult) { shown.add(k) }
+			r.observe = func(k command.KeyResult) {
+				to := spec.To[k.Target]
+				if !f.dryRun {
+					shown.add(k)
+				} else if to.Local() && k.Outcome == command.OutcomeDifferent && spec.Kind == command.JobSend { // Quotas do not stop a mirror.
+					sizes.Add(to.Prefix+k.Key, int(cmp.Or(k.From, &command.KeyVersion{}).Size), k.From == nil)
+				}
 			}
 			return preview(r)
 		})
 		if err != nil {
 			return nil, err
+		}
+
+		if c, err := f.conn.Open(); err == nil {
+			sizes.CheckQuotas(cmd, c)
+		}
+		if f.dryRun && found.Unsettled() > found.Different { // The job would leave these keys too.
+			_ = cliutil.Doubt(cmd, cliutil.ErrNo)
 		}
 
 		// If all keys are equal, there is nothing to confirm. The job does not run, because it could destroy a later write.

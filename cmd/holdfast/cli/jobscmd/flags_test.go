@@ -12,7 +12,6 @@ func TestTransferCommands_RejectFlagsThatDoNotApply(t *testing.T) {
 		"copy send a/ --to here/b --to-token x":                             "--to-token",
 		"copy send a/ --to http://a.invalid:1 --to-tls-server-name x":       "--to-tls-server-name",
 		"copy send a/ --to here/b --to-token x --to-token-file f":           "--to-token-file",
-		"copy send a/ --to here/b --dry-run --detach":                       "--dry-run",
 		"copy mirror a/ --to here/b --from-token x":                         "--from-token",
 		"copy mirror a/ --from here/b --to-token x":                         "--to-token",
 		"copy mirror a/ --to here/b --owner-ca-file f":                      "--forward",

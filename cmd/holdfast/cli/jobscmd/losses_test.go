@@ -56,12 +56,11 @@ func TestCompare_ReportsKeysThatEndWithASessionOnOneSide(t *testing.T) {
 	clitest.WantNoWarning(t, "copy compare here/e/ here/m/", "copy compare here/m/ here/e/", "copy compare here/e/ here/p/ --allow-permanent")
 }
 
-func TestKVPull_ReportsLostAttributesAndKeepsSetgid(t *testing.T) {
+func TestKVPull_KeepsSetgid(t *testing.T) {
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t))
 	t.Chdir(t.TempDir())
 	clitest.SucceedLines(t, "kv put --ttl 1h t/a 1", "kv put --flags 7 t/b 1")
-	clitest.WantLine(t, "kv pull t/ dir", 0, "TTLs or flags")
-	clitest.WantLine(t, "kv render t/", 0, "TTLs or flags")
+	clitest.WantNoWarning(t, "kv pull t/ dir", "kv render t/")
 	for _, name := range []string{"dir", "dir/b"} {
 		if err := os.Chmod(name, fs.ModeSetgid|0o740); err != nil {
 			t.Fatal(err)
@@ -83,13 +82,6 @@ func TestKVLoad_GuardsKeysThatAnEnvFileRenames(t *testing.T) {
 		t.Skip("the file system has no extended attributes")
 	}
 	clitest.WantLine(t, "kv load --prune --yes v.env v/", 1, "v/db/c")
-}
-
-func TestSnapshotSave_DoesNotReplaceAnExport(t *testing.T) {
-	clitest.StartNodeWithKeys(t, clitest.NewNode(t))
-	t.Chdir(t.TempDir())
-	clitest.SucceedLines(t, "kv put v/a 1", "kv export v/ -o two")
-	clitest.WantLine(t, "snapshot save two", 1, "a key export")
 }
 
 func TestMigrateOnce_ComparesTheCurrentTargetInTheSameCluster(t *testing.T) {

@@ -60,9 +60,6 @@ func (f *jobFlags) addReplace(cmd *cobra.Command) {
 
 // complete copies the flags into f.spec. The source of the job must already be set.
 func (f *jobFlags) complete(cmd *cobra.Command) (err error) {
-	if f.dryRun && f.detach {
-		return problem.New("remove one of them", "--dry-run starts no job, so --detach has no effect")
-	}
 	f.spec.Rate, f.spec.Reason, f.spec.AllowEmpty = int64(f.rate), f.conn.Reason, cliutil.AllSet(cmd, "allow-empty")
 	for _, prefix := range f.except {
 		if strings.HasSuffix(prefix, "*") { // it would exclude nothing

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"path"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -125,7 +124,7 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 			return err
 		}
 	}
-	plan, err := client.DryRun(cmd.Context(), func(ctx context.Context) error {
+	plan, err := review.Check(cmd, func(ctx context.Context) error {
 		_, _, err := f.run(c, ctx, from, to, o)
 		return err
 	})
@@ -155,9 +154,6 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 
 	if res.Ephemeral > 0 {
 		cmd.PrintErrln("note:", display.Ephemeral(res.Ephemeral))
-	}
-	if !f.empties {
-		warnOfLocks(cmd, c, from, o.Recurse, "locks are not copied")
 	}
 
 	f.waits.Partial = res.Steps > 1
@@ -221,14 +217,4 @@ func (f *copier) explain(err error, res client.CopyResult) error {
 		return problem.New("run the same command again to resume", "%w", err)
 	}
 	return err
-}
-
-// warnOfLocks warns of the given consequence if a session holds key or, with recurse, a key that starts with it.
-func warnOfLocks(cmd *cobra.Command, c *client.Client, key string, recurse bool, consequence string) {
-	ctx, cancel := context.WithTimeout(cmd.Context(), cliutil.AdviceTimeout)
-	defer cancel()
-	held, _, _ := c.LockedKeys(ctx, key, client.Stale())
-	if held = slices.DeleteFunc(held, func(k string) bool { return !recurse && k != key }); len(held) > 0 {
-		cliutil.Warnf(cmd, "a session holds %s; %s", cliutil.Some(held, cliutil.NamesShown), consequence)
-	}
 }

@@ -24,7 +24,6 @@ func newKVDelete() *cobra.Command {
 		conn         cliutil.Conn
 		waits        consistency.WaitFlags
 		recurse, all bool
-		yes          bool
 		cas          uint64
 	)
 	cmd := &cobra.Command{
@@ -46,14 +45,11 @@ KEY ("") matches every key, and also requires --all.`,
 			if all && !recurse {
 				return problem.New("add --recurse, or remove --all", "--all only applies to --recurse")
 			}
-			if yes && !recurse {
-				return problem.New("remove it", "--yes only applies to --recurse")
-			}
 			opts, err := waits.Options(cmd)
 			if err != nil {
 				return err
 			}
-			if recurse && strings.Trim(args[0], "/") == "" && !all {
+			if recurse && args[0] == "" && !all {
 				return problem.New("add --all if you intend to delete every key", "the prefix %q matches every key in the store", args[0])
 			}
 
@@ -73,10 +69,10 @@ KEY ("") matches every key, and also requires --all.`,
 			var plan command.Plan
 			// Deleting one key has no effect unless the key is locked.
 			if old.Session != "" || (absent != nil && !cliutil.IsUnreadable(absent)) || isDryRun(cmd) {
-				if plan, err = client.DryRun(cmd.Context(), func(ctx context.Context) error {
+				if plan, err = review.Check(cmd, func(ctx context.Context) error {
 					_, _, err := c.Delete(ctx, args[0], opts...)
 					return err
-				}); err != nil {
+				}); err != nil && cliutil.ErrorCode(err) != "changed" { // The delete itself reports a mismatch.
 					return err
 				}
 			}
@@ -111,7 +107,7 @@ KEY ("") matches every key, and also requires --all.`,
 	conn.AddReason(cmd)
 	waits.Add(cmd)
 	cmd.Flags().BoolVar(&recurse, "recurse", false, "delete all keys that start with KEY")
-	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
+	cmd.Flags().Bool("yes", false, "skip the confirmation prompt of --recurse")
 	cmd.Flags().Bool("dry-run", false, cliutil.DryRunHelp)
 	cmd.Flags().BoolVar(&all, "all", false, "allow --recurse with an empty KEY, which deletes every key")
 	review.AddFlags(cmd)
@@ -133,7 +129,7 @@ func reportAbsent(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, key s
 
 // deleteTree implements kv delete --recurse.
 func deleteTree(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, waits consistency.WaitFlags, prefix string, opts []client.WriteOption) error {
-	plan, err := client.DryRun(cmd.Context(), func(ctx context.Context) error {
+	plan, err := review.Check(cmd, func(ctx context.Context) error {
 		_, err := c.DeleteTree(ctx, prefix, opts...)
 		return err
 	})

@@ -10,14 +10,14 @@ import (
 
 func TestKV_NeedsItsEffectsAccepted(t *testing.T) {
 	l := clitest.NewNode(t)
-	clitest.StartNodeWithKeys(t, l, "app/a", "apple/a", "db/a", "db2/a", "k", "old/a", "many/a", "many/b", "many/c")
+	clitest.StartNodeWithKeys(t, l, "app/a", "apple/a", "db/a", "db2/a", "k", "old/a")
 	t.Chdir(clitest.DirWith(t, map[string]string{
 		"tree":      `[{"KV":{"Verb":"delete-tree","Key":"db"}}]`,
 		"set":       `[{"KV":{"Verb":"set","Key":"ttl/1"}}]`,
 		"locked":    `{"key":"held/2","value":"bmV3"}`,
 		"foreign":   `{"key":"k","value":"bmV3","origin":{"cluster":"0123456789abcdef"}}`,
 		"protected": `{"key":"p","value":"bmV3","acl_mode":"deny"}`,
-		"cut":       `{"key":"c","value":"bmV3","more_records":true}`,
+		"cut":       `{"key":"c","value":"bmV3","origin":{"cluster":"0123456789abcdef"},"more_records":true}`,
 		"mayend":    `{"key":"m","value":"bmV3","maybe_ephemeral":true}`,
 	}))
 	session := clitest.SucceedLines(t, "session create")
@@ -25,7 +25,7 @@ func TestKV_NeedsItsEffectsAccepted(t *testing.T) {
 		l.Request("PUT", "/v1/kv/held/"+n+"?acquire="+session, "1")
 		clitest.SucceedLines(t, "kv put --ttl 1h ttl/"+n+" 1")
 	}
-	clitest.SucceedLines(t, "kv export old/ -o old", "kv put old/a later", "kv export many/ -o many", "kv delete many/a", "kv delete many/b")
+	clitest.SucceedLines(t, "kv export old/ -o old", "kv put old/a later")
 	for _, c := range []struct{ line, kind string }{
 		{"kv delete held/1", "break-lock"},
 		{"kv import locked", "break-lock"},
@@ -39,13 +39,11 @@ func TestKV_NeedsItsEffectsAccepted(t *testing.T) {
 		{"kv import protected", "expose"},
 		{"kv import cut", "overwrite"},
 		{"kv import mayend", "lifetime"},
-		{"kv export many/ -o many", "mass-delete"},
-		{"kv export old/ -o many", "mismatch"},
 	} {
 		before := clitest.SucceedLines(t, "kv export")
 		clitest.WantLine(t, c.line, 1, "--allow "+c.kind)
-		if !strings.HasPrefix(c.line, "txn") && !strings.HasPrefix(c.line, "kv export") {
-			clitest.WantLine(t, c.line+" --dry-run", 0, "effect: "+c.kind)
+		if !strings.HasPrefix(c.line, "txn") {
+			clitest.WantLine(t, c.line+" --dry-run", 1, "effect: "+c.kind)
 		}
 		if clitest.SucceedLines(t, "kv export") != before {
 			t.Errorf("%s has changed keys", c.line)

@@ -39,7 +39,7 @@ ndjson writes one JSON object per line. "holdfast kv import" reads both.
 
 The --output file is created or replaced only when the export is complete. A
 device or named pipe is written directly. If the previous file has data that
-the new export lacks, the command shows that as an effect.
+the new export lacks, it is kept as FILE.previous-TIME.
 
 The export fails if there are no keys, if the token cannot read all of them, or
 if a mirror has not copied them all yet. With --partial, it contains only the
@@ -64,11 +64,8 @@ keys that can be read, and is marked as partial.`,
 			if conn.JSON && !toFile {
 				return problem.New("remove --json, or specify a file with --output", "the --json summary and the export cannot both go to standard output")
 			}
-			prefix := strings.Join(args, "")
-			if err := checkEmptyPrefix(cmd, args); err != nil {
-				return err
-			}
-			if err := cliutil.CheckReplaceable(output); err != nil {
+			prefix, err := optionalPrefix(cmd, args)
+			if err != nil {
 				return err
 			}
 
@@ -117,7 +114,7 @@ keys that can be read, and is marked as partial.`,
 					if err == nil && seen.Records == 0 && !cliutil.AllSet(cmd, "allow-empty") {
 						err = cliutil.EmptySource(prefix)
 					}
-					if err != nil || !cliutil.ReplacesContents(output) {
+					if err != nil {
 						return err
 					}
 
@@ -126,7 +123,9 @@ keys that can be read, and is marked as partial.`,
 					if !cmd.Flags().Changed("rev") {
 						next.Revision = max(meta.Index, meta.Applied)
 					}
-					return reviewReplacedExport(cmd, c, output, next, contents)
+					return cliutil.KeepPrevious(cmd, output, func(f *os.File) string {
+						return kvexport.WhyKeep(f, *origin.OfExport(f).Source(), next, contents)
+					})
 				})
 			}
 
@@ -137,9 +136,6 @@ keys that can be read, and is marked as partial.`,
 			}
 
 			reads.Report(cmd.ErrOrStderr(), meta)
-			if !cmd.Flags().Changed("rev") { // only current locks can be listed
-				warnOfLocks(cmd, c, prefix, true, "an import leaves such a key out if it is marked as ephemeral, and otherwise writes it without its lock")
-			}
 			origin.Write(cliutil.DataOutput(cmd), cmp.Or(output, "-"), func() origin.Record {
 				return completeOrigin(origin.Record{Cluster: meta.ClusterID(), Prefix: source.Prefix, Revision: meta.Index, Partial: incomplete})
 			})
@@ -162,8 +158,7 @@ keys that can be read, and is marked as partial.`,
 	cmd.Flags().BoolVar(&partial, "partial", false, "export only the keys that can be read, instead of failing")
 	cmd.Flags().Bool("all", false, allKeysHelp)
 	cmd.Flags().Bool("allow-empty", false, "write an empty export if there are no keys, instead of failing")
-	review.AddFlags(cmd)
-	cliutil.AcceptYes(cmd)
+	review.IgnoreAllow(cmd)
 	return cmd
 }
 
@@ -203,20 +198,4 @@ func omitsKeys(cmd *cobra.Command, c *client.Client, reads consistency.ReadFlags
 		return omits, nil
 	}
 	return false, err
-}
-
-// reviewReplacedExport confirms the effects of replacing the file at path with an export of the given contents.
-func reviewReplacedExport(cmd *cobra.Command, c *client.Client, path string, next command.BulkSource, contents kvexport.Contents) error {
-	f, err := os.Open(path)
-	if err != nil {
-		_, err = review.Confirm(cmd, command.Plan{Unchecked: err.Error()}, "")
-		return err
-	}
-	defer func() { _ = f.Close() }()
-	previous := origin.OfExport(f).Source()
-	if previous.Root != "" && next.Root == "" {
-		next.Root, _ = origin.TokenRoot(cmd.Context(), c) // A site that is cut off must be able to export.
-	}
-	_, err = review.Confirm(cmd, kvexport.PlanReplacement(f, *previous, next, contents), "")
-	return err
 }

@@ -91,18 +91,18 @@ directory may have any size, but its keys are written in several revisions.
 			}
 
 			path := cmp.Or(strings.TrimPrefix(strings.Join(args, ""), "@"), "-")
-			var ofFiles command.Plan
-			in, err := openImport(cmd, path, prefix, filter, &ofFiles)
-			if err != nil {
-				return err
-			}
-			defer func() { _ = in.Close() }()
 			c, err := conn.Open()
 			if err != nil {
 				return err
 			}
+			secrets := review.Secrets{Client: c}
+			in, err := openImport(cmd, path, prefix, filter, &secrets)
+			if err != nil {
+				return err
+			}
+			defer func() { _ = in.Close() }()
 
-			check := newImportCheck(cmd, c, in.File(), prefix)
+			check := newImportCheck(cmd, c, in.File(), prefix, opts)
 			plan, err := check.plan(timeout)
 			if err != nil {
 				refused := problem.New(remedyOf(err), "nothing was imported: %w", err)
@@ -114,7 +114,7 @@ directory may have any size, but its keys are written in several revisions.
 			if check.isEmpty() && !allowEmpty { // A mistyped prefix, or a command that has failed, leaves the same input.
 				return problem.New("check where it comes from, or add --allow-empty", "nothing was imported, because the input has no records")
 			}
-			plan.Merge(ofFiles)
+			plan.Merge(secrets.Effects(cmd.Context(), prefix))
 			ctx, err := review.Confirm(cmd, plan, "")
 			if err != nil {
 				return err

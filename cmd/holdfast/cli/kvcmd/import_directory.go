@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/review"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/delivery/keydir"
 	"github.com/holdfast-db/holdfast/feature/delivery/keysync"
@@ -17,8 +18,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
-// openImport opens the input of kv import as a regular file. It turns a directory into an export, and adds the effects of its files.
-func openImport(cmd *cobra.Command, path, prefix string, filter keydir.Filter, effects *command.Plan) (*cliutil.Source, error) {
+// openImport opens the input of kv import as a regular file. It turns a directory into an export, and checks its files for secrets.
+func openImport(cmd *cobra.Command, path, prefix string, filter keydir.Filter, secrets *review.Secrets) (*cliutil.Source, error) {
 	info, err := os.Stat(path)
 	switch isDirectory := path != "-" && err == nil && info.IsDir(); {
 	case !isDirectory && (filter.Hidden || filter.Exclude != nil):
@@ -38,9 +39,7 @@ func openImport(cmd *cobra.Command, path, prefix string, filter keydir.Filter, e
 	return cliutil.SpoolOutput(func(w io.Writer) error {
 		return kvexport.Write(w, true, func(write func(kvexport.Record) error) error {
 			contents, err := keydir.Walk(path, "", filter, func(r command.Record) error {
-				if kind := cliutil.StrayKind(r.Key, r.Value); kind != "" {
-					effects.Note(command.EffectExpose, "a file that looks like "+kind+" is stored", prefix+r.Key)
-				}
+				secrets.Add(cmd.Context(), prefix+r.Key, r.Value, nil)
 				return cmp.Or(cmd.Context().Err(), keysync.CheckKey(r.Key), write(kvexport.Record{Pair: client.Pair{Key: r.Key, Value: r.Value}}))
 			})
 			if err == nil && len(contents.Skipped) > 0 {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"iter"
 	"math"
 	"os"
 	"strings"
@@ -14,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/follow"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/review"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/feature/delivery/kvexport"
 	"github.com/holdfast-db/holdfast/feature/delivery/origin"
@@ -27,13 +29,14 @@ type importCheck struct {
 	file   *os.File
 	prefix string // is added to each key
 	source *command.BulkSource
+	waits  []client.WriteOption
 }
 
-func newImportCheck(cmd *cobra.Command, c *client.Client, file *os.File, prefix string) importCheck {
+func newImportCheck(cmd *cobra.Command, c *client.Client, file *os.File, prefix string, waits []client.WriteOption) importCheck {
 	source := origin.OfExport(file).Source()
 	source.Prefix = ""  // The records have their full names.
 	source.Revision = 0 // An import is meant to roll its keys back, so later writes are no effect.
-	return importCheck{cmd, c, file, prefix, source}
+	return importCheck{cmd, c, file, prefix, source, waits}
 }
 
 func (k importCheck) contents() io.Reader { return io.NewSectionReader(k.file, 0, math.MaxInt64) }
@@ -59,7 +62,35 @@ func (k importCheck) plan(timeout time.Duration) (plan command.Plan, err error) 
 	} else if err != nil {
 		return plan, err
 	}
+	if isDryRun(k.cmd) {
+		return plan, k.try(&plan)
+	}
 	return plan, k.checkSchemas(ctx)
+}
+
+// try sends the import as a dry run, in batches that hold more than a node can try at once. Its effects are in plan already.
+func (k importCheck) try(plan *command.Plan) (err error) {
+	next, stop := iter.Pull2(kvexport.ParsePairs(k.contents()))
+	defer stop()
+	more := true
+	rest := func(yield func(client.Pair, error) bool) {
+		for more {
+			p, malformed, ok := next()
+			more = ok && malformed == nil
+			if more && !yield(p, nil) {
+				return
+			}
+		}
+	}
+	for more && err == nil {
+		var found command.Plan
+		found, err = review.Check(k.cmd, func(ctx context.Context) error {
+			_, err := k.c.Import(ctx, rest, client.ImportOptions{Prefix: k.prefix, BatchBytes: cliutil.MaxInput, WaitFor: k.waits})
+			return err
+		})
+		plan.Merge(command.Plan{Unchecked: found.Unchecked})
+	}
+	return err
 }
 
 // checkSchemas validates the values, so that the import does not stop halfway. It leaves the node's other errors to

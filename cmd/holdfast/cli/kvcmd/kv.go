@@ -152,16 +152,17 @@ func reportMismatch(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, key
 }
 
 // valueOf returns the value that an argument stands for: the argument itself, the contents of a
-// file for @FILE, or standard input for "-". Such input has an effect if it is a secret of the cluster.
-func valueOf(cmd *cobra.Command, arg string) ([]byte, error) {
+// file for @FILE, or standard input for "-". Such input has an effect if it is a credential of the cluster.
+func valueOf(cmd *cobra.Command, c *client.Client, key, arg string) ([]byte, error) {
 	path, isFile := strings.CutPrefix(arg, "@")
 	if !isFile && arg != "-" {
 		return []byte(arg), nil
 	}
-	value, err := cliutil.ReadInput(cmd, path)
-	if kind := cliutil.RevealingKind(path, value); kind != "" && err == nil {
-		exposed := command.Effect{Kind: command.EffectExpose, Summary: "the value looks like " + kind + ", which every reader of the key would get"}
-		_, err = review.Confirm(cmd, command.Plan{Effects: []command.Effect{exposed}}, "")
+	value, err := cliutil.ReadInput(cmd, path, command.MaxValue)
+	if err == nil {
+		secrets := review.Secrets{Client: c}
+		secrets.Add(cmd.Context(), key, value, nil)
+		_, err = review.Confirm(cmd, secrets.Effects(cmd.Context(), key), "")
 	}
 	return value, err
 }
@@ -175,10 +176,13 @@ func reportDryRun(cmd *cobra.Command, conn cliutil.Conn, plan command.Plan) erro
 
 const allKeysHelp = "allow an empty PREFIX or /, which selects all keys"
 
-// checkEmptyPrefix requires --all for a prefix that is given, but selects all keys, as "$APP/" does if the variable is unset.
-func checkEmptyPrefix(cmd *cobra.Command, args []string) error {
-	if len(args) == 0 || strings.Trim(args[0], "/") != "" || cliutil.AllSet(cmd, "all") {
-		return nil
+// optionalPrefix returns the prefix in args. It requires --all for one that selects all keys, as "$APP/" does if the variable is unset.
+func optionalPrefix(cmd *cobra.Command, args []string) (string, error) {
+	switch prefix := strings.Join(args, ""); {
+	case strings.Trim(prefix, "/") != "":
+		return prefix, nil
+	case len(args) == 0 || cliutil.AllSet(cmd, "all"):
+		return "", nil
 	}
-	return problem.New("check for an unset shell variable, or confirm with --all", "the prefix is empty, which means the whole store")
+	return "", problem.New("check for an unset shell variable, or confirm with --all", "the prefix is empty, which means the whole store")
 }

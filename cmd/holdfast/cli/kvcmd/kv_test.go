@@ -78,7 +78,7 @@ func TestKV_ReadFlagsReachTheNode(t *testing.T) {
 		"kv get k --min-index 7 --wait 2s": "min_index=7&wait=2s",
 		"kv list k --stale --separator /":  "keys=&separator=%2F&stale= count=&stale= ", // the other requests find the mirrors
 		"kv list k --long --stale":         "recurse=&stale= count=&stale= ",
-		"kv export --consistent":           "count=&stale=  held=&keys=&limit=1&stale=  consistent= stale=", // the other requests find the mirrors, the origin and the locks
+		"kv export --consistent":           "count=&stale=  held=&keys=&limit=1&stale=  consistent=", // the other requests find the mirrors and the origin
 		"kv get k":                         "",
 	} {
 		n.Queries = nil

@@ -1,39 +1,38 @@
 package kvcmd
 
 import (
+	"io"
 	"os"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
+	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 )
 
-func TestOutput_KeepsFilesThatCannotBeRecreated(t *testing.T) {
-	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a")
-	t.Chdir(clitest.DirWith(t, map[string]string{"state.db": strings.Repeat("\x00", 16) + "\xed\xda\x0c\xed", "tls.key": "-----BEGIN EC PRIVATE KEY-----\n"}))
-	clitest.WantLine(t, "backup journal keygen age.key", 0, "")
-	writers := map[string]string{"snap": "snapshot save ", "export": "kv export -o ", "bundle": "support-bundle ", "yaml": "kv render app -o "}
-	for file, line := range writers {
-		clitest.WantLine(t, line+file, 0, "")
-		clitest.WantLine(t, line+file, 0, "")
-	}
-	keeps := func(line, file, text string) {
-		t.Helper()
-		before, _ := os.ReadFile(file)
-		clitest.WantLine(t, line+file, 1, text)
-		if !clitest.FileEquals(file, before) {
-			t.Errorf("%s%s has replaced the file", line, file)
-		}
-	}
-	for own, line := range writers {
-		for _, file := range []string{"snap", "age.key", "tls.key", "state.db"} {
-			if file != own {
-				keeps(line, file, "name another file")
-			}
-		}
-	}
+func TestKeygen_NeedsAFile(t *testing.T) {
 	clitest.WantLine(t, "backup journal keygen -", 1, "name a file")
+}
+
+// endless is an input without an end, which counts the bytes that are read.
+type endless struct{ read atomic.Int64 }
+
+func (e *endless) Read(b []byte) (int, error) {
+	e.read.Add(int64(len(b)))
+	return len(b), nil
+}
+
+func TestInput_IsReadOnlyUpToItsLimit(t *testing.T) {
+	for _, line := range []string{"kv put a -", "txn -"} {
+		var in endless
+		var errs strings.Builder
+		status := clitest.Execute(t.Context(), strings.Fields(line), &in, io.Discard, &errs, nil)
+		if status != 1 || !strings.Contains(errs.String(), "larger than the limit") || in.read.Load() > cliutil.MaxInput+1<<20 {
+			t.Errorf("%s: status %d after %d bytes: %s", line, status, in.read.Load(), &errs)
+		}
+	}
 }
 
 func TestOutput_IsPrivateUnlessTheUserChoseAMode(t *testing.T) {

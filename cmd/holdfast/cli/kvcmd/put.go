@@ -53,12 +53,11 @@ a Boolean or null.`,
 			if err != nil {
 				return err
 			}
-			value, err := valueOf(cmd, args[1])
+			c, err := conn.Open()
 			if err != nil {
 				return err
 			}
-
-			c, err := conn.Open()
+			value, err := valueOf(cmd, c, args[0], args[1])
 			if err != nil {
 				return err
 			}

@@ -61,7 +61,7 @@ but --journaled or --await was not satisfied.`,
 				return err
 			}
 
-			file, err := cliutil.ReadInput(cmd, args[0])
+			file, err := cliutil.ReadInput(cmd, args[0], cliutil.MaxInput)
 			if err != nil {
 				return err
 			}

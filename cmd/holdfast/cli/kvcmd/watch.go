@@ -86,8 +86,8 @@ more of them. It prints no delete for a key that the token may not read.`,
 				return err
 			}
 
-			prefix := strings.Join(args, "")
-			if err := checkEmptyPrefix(cmd, args); err != nil {
+			prefix, err := optionalPrefix(cmd, args)
+			if err != nil {
 				return err
 			}
 			if !reads.Stale {

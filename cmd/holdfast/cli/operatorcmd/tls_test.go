@@ -67,16 +67,6 @@ func TestJoinToken_WarnsOfVoterRole(t *testing.T) {
 	}
 }
 
-func TestOutput_DoesNotReplaceABackupKey(t *testing.T) {
-	clitest.StartBootstrapped(t)
-	key := filepath.Join(t.TempDir(), "backup.key")
-	clitest.Succeed(t, "backup", "journal", "keygen", key)
-	status := clitest.Execute(t.Context(), []string{"snapshot", "save", key}, nil, io.Discard, io.Discard, nil)
-	if text, _ := os.ReadFile(key); status == 0 || !strings.Contains(string(text), "AGE-SECRET-KEY-") {
-		t.Errorf("the key was not protected; the status is %d", status)
-	}
-}
-
 func TestTLSSecret_NeverReplacesItsFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "secret")
 	clitest.Succeed(t, "operator", "tls-secret", path).WantOutput(t, "")

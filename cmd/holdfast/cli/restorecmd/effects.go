@@ -1,8 +1,10 @@
 package restorecmd
 
 import (
+	"bufio"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"strings"
@@ -49,7 +51,9 @@ func (f *undoFlags) leavesWrites(cmd *cobra.Command, which, advice string) {
 // dryRun returns the effects of a change. A check that fails does not prevent a recovery.
 func dryRun(ctx context.Context, change func(context.Context) error) command.Plan {
 	plan, err := client.DryRun(ctx, change)
-	if err != nil && !errors.Is(err, command.ErrForbidden) { // a token that only reads may still preview an undo
+	if errors.Is(err, command.ErrForbidden) { // a token that only reads may still preview an undo
+		plan.Problems = []command.PlanProblem{{Code: command.ErrForbidden.Code, Message: err.Error()}}
+	} else if err != nil {
 		plan.Unchecked = err.Error()
 	}
 	return plan
@@ -84,6 +88,7 @@ func (f *undoFlags) undoEffects(ctx context.Context, c *client.Client, prefix st
 // if they are accepted, because the user must repair them afterwards.
 func (f *undoFlags) confirm(cmd *cobra.Command, plan command.Plan, action string) (context.Context, error) {
 	plan.Merge(f.effects)
+	review.NoteProblems(cmd, plan)
 	for _, e := range plan.Effects {
 		if (e.Kind == command.EffectExpose || e.Kind == command.EffectWeakenBackup) && review.Allowed(cmd).Has(e.Kind) {
 			cmd.PrintErrln("note:", cliutil.Printable(e.String()))
@@ -92,17 +97,25 @@ func (f *undoFlags) confirm(cmd *cobra.Command, plan command.Plan, action string
 	return review.Confirm(cmd, plan, action)
 }
 
-// replacedFileEffects returns the effects of writing next over the snapshot file at path.
-func replacedFileEffects(cmd *cobra.Command, path string, next snapfile.Info, selected bool) command.Plan {
-	if info, err := os.Stat(path); path == "-" || err != nil || !info.Mode().IsRegular() {
-		return command.Plan{}
-	}
-	previous, file, err := openSnapshotFile(cmd, path)
-	if err != nil {
-		return command.Plan{}
-	}
-	_ = file.Close()
-	return backup.ReplacedFileEffects(path, previous.Info, next, selected)
+// keepPrevious keeps the file at path if it has data that its replacement next lacks. selected is set if the user has
+// chosen the point in time of next.
+func keepPrevious(cmd *cobra.Command, path string, next snapfile.Info, selected bool) error {
+	return cliutil.KeepPrevious(cmd, path, func(f *os.File) string {
+		switch previous, _, err := snapfile.Check(bufio.NewReader(f), ""); {
+		case err != nil:
+			return "is not a complete snapshot file"
+		case previous.Keys == 0:
+		case command.ShortID(previous.Cluster) != command.ShortID(next.Cluster):
+			return "is a snapshot of cluster " + command.ShortID(previous.Cluster)
+		case !next.Covers(previous.Prefix):
+			return fmt.Sprintf("covers more than the prefix %q", next.Prefix)
+		case previous.Revision > next.Revision && !selected:
+			return fmt.Sprintf("has the later index %d", previous.Revision)
+		case previous.Keys > 2*next.Keys:
+			return fmt.Sprintf("has %d keys, and this snapshot has %d", previous.Keys, next.Keys)
+		}
+		return ""
+	})
 }
 
 const unknownRevocations = "a snapshot file does not show which tokens were deleted or restricted after it was saved, so repeat any such change"

@@ -32,7 +32,7 @@ func TestRestore_ObjectsToTheDataOfAnotherCluster(t *testing.T) {
 		{"snapshot", "restore", file},
 	} {
 		clitest.Succeed(t, "kv", "put", "app/a", "production")
-		clitest.WantOnStderr(t, 0, "mismatch", append(args, "--dry-run")...)
+		clitest.WantOnStderr(t, 1, "mismatch", append(args, "--dry-run")...)
 		clitest.WantOnStderr(t, 1, "--allow mismatch", append(args, "--yes")...)
 		clitest.Succeed(t, "kv", "get", "app/a").WantOutput(t, "production\n")
 		clitest.Succeed(t, append(args, "--yes", "--allow=mismatch")...)
@@ -80,27 +80,6 @@ func TestJournalRecover_RejectsAnEmptyFile(t *testing.T) {
 	clitest.WantOnStderr(t, 1, "is empty", "backup", "journal", "recover", os.DevNull, "--yes")
 }
 
-func TestRestore_OutputKeepsAFileWithOtherData(t *testing.T) {
-	t.Chdir(t.TempDir())
-	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a")
-	clitest.Succeed(t, "snapshot", "save", "other.snap")
-	clitest.StartNodeWithKeys(t, clitest.NewNode(t))
-	clitest.Succeed(t, "snapshot", "save", "empty.snap")
-	clitest.Succeed(t, "kv", "put", "app/a", "1")
-	clitest.Succeed(t, "kv", "put", "db/a", "1")
-	clitest.Succeed(t, "snapshot", "save", "all.snap")
-	clitest.EditFile(t, "only-copy", `{"revision":7,"at":"2026-03-01T14:05:00Z","op":"put"}`)
-	clitest.WantOnStderr(t, 1, "a set-aside file", "restore", "--from", "all.snap", "-o", "only-copy")
-	clitest.EditFile(t, "only-copy", "age-encryption.org/v1\n")
-	clitest.WantOnStderr(t, 1, "an encrypted file", "restore", "--from", "all.snap", "-o", "only-copy")
-	for range 2 {
-		clitest.Succeed(t, "restore", "--from", "all.snap", "--prefix", "app/", "-o", "app.snap")
-	}
-	clitest.WantOnStderr(t, 1, "snapshot of cluster", "restore", "--from", "all.snap", "-o", "other.snap")
-	clitest.WantOnStderr(t, 1, `"db/a"`, "restore", "--from", "all.snap", "--prefix", "app/", "-o", "all.snap")
-	clitest.WantOnStderr(t, 1, "mass-delete", "restore", "--from", "empty.snap", "-o", "all.snap")
-}
-
 func TestRestore_NamesTheBackupOfAForeignFile(t *testing.T) {
 	b := clitest.StartMirrorPair(t, "a")
 	clitest.SucceedLines(t, "backup set --to "+t.TempDir(), "snapshot save s.snap")
@@ -113,7 +92,7 @@ func TestRestore_DeletesTheKeysSinceANamedPointInTime(t *testing.T) {
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "a")
 	t.Chdir(t.TempDir())
 	_, saved, _ := strings.Cut(clitest.SucceedLines(t, "snapshot save s.snap"), "at index ")
-	clitest.SucceedLines(t, "kv put b 1", "kv put c 1", "kv put d 1")
+	clitest.SucceedLines(t, "kv put b 1", "kv delete a")
 	clitest.WantLine(t, "restore --from s.snap --yes", 1, "--allow mass-delete")
 	clitest.SucceedLines(t, "restore --from s.snap --yes --rev "+strings.Fields(saved)[0])
 	clitest.Succeed(t, "kv", "list").WantOutput(t, "a\n")

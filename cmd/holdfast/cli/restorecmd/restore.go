@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -15,7 +14,6 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/cliutil"
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/display"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/feature/delivery/keyfile"
 	"github.com/holdfast-db/holdfast/feature/recovery/lost"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -118,22 +116,18 @@ func (f *undoFlags) save(cmd *cobra.Command, a snapshotFile, prefix string) erro
 	} else if a.Keys == 0 {
 		return problem.New("check the prefix with holdfast backup journal print", "no key begins with %q at revision %d", prefix, a.Revision)
 	}
-	plan := replacedFileEffects(cmd, f.output, a.Info, f.when.given() || f.files.Timeline > 0)
-	if a.Prefix != "" && keyfile.HasKeys(f.output) {
-		if key, found := keyfile.FindKeyInFile(f.output, func(key string) bool { return !strings.HasPrefix(key, a.Prefix) }); found {
-			plan.Add(command.Effect{
-				Kind:    command.EffectMismatch,
-				Summary: fmt.Sprintf("the previous %s has keys outside the prefix, such as %q", f.output, key),
-			})
-		}
-	}
-	if _, err := f.confirm(cmd, plan, ""); err != nil {
+	if _, err := f.confirm(cmd, command.Plan{}, ""); err != nil {
 		return err
 	}
 	if f.dryRun {
 		return f.conn.Line(cmd, a, "would save %s at index %d to %s", units.Plural(a.Keys, "key"), a.Revision, f.output)
 	}
-	messages, err := cliutil.WriteOutput(cmd, f.output, func(w io.Writer) error { _, err := io.Copy(w, a.file); return err })
+	messages, err := cliutil.WriteOutput(cmd, f.output, func(w io.Writer) error {
+		if _, err := io.Copy(w, a.file); err != nil {
+			return err
+		}
+		return keepPrevious(cmd, f.output, a.Info, f.when.given() || f.files.Timeline > 0)
+	})
 	if err != nil {
 		return err
 	}

@@ -55,8 +55,9 @@ func newSnapshotSave() *cobra.Command {
 		Short: "Save a snapshot of the cluster to a file",
 		Long: `Save a snapshot of the cluster to FILE, and verify it. The cluster keeps serving
 reads and writes. The file is created or replaced only when the snapshot is
-complete. If FILE is "-", the snapshot goes to standard output and messages go
-to standard error.
+complete. If the previous file has data that the new one lacks, it is kept as
+FILE.previous-TIME. If FILE is "-", the snapshot goes to standard output and
+messages go to standard error.
 
 Exit status: 0 if the snapshot was saved, otherwise 1 or 2.`,
 		Example: `  holdfast snapshot save backup.snap`,
@@ -64,8 +65,7 @@ Exit status: 0 if the snapshot was saved, otherwise 1 or 2.`,
 	}
 
 	cmd.Flags().BoolVar(&stale, "stale", false, "save the node's local replica, however stale it is; works without a leader")
-	review.AddFlags(cmd)
-	cmd.Flags().Bool("yes", false, "do not ask before replacing a file that has keys with one that has none")
+	review.IgnoreAllow(cmd)
 
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		var opts []client.ReadOption
@@ -99,7 +99,7 @@ Exit status: 0 if the snapshot was saved, otherwise 1 or 2.`,
 			if stale && !meta.KnownLeader {
 				warnOfNewerReplica(cmd, c, meta.Site, r.Revision)
 			}
-			return confirmReplacement(cmd, r.File, r.Info)
+			return keepPrevious(cmd, r.File, r.Info, false)
 		})
 		p.clear()
 		if errors.Is(err, command.ErrSnapshotFile) {
@@ -400,16 +400,4 @@ func openSnapshotFile(cmd *cobra.Command, path string) (r snapshotReport, f *os.
 		return r, nil, explainBadSnapshot(fmt.Errorf("%s: %w", path, err), path, head)
 	}
 	return r, f, nil
-}
-
-// confirmReplacement confirms the effects of saving next at path. Even a script needs --yes to replace keys with
-// none, because a scheduled save would otherwise destroy the last snapshot file while a lost cluster is being rebuilt.
-func confirmReplacement(cmd *cobra.Command, path string, next snapfile.Info) error {
-	plan, action := replacedFileEffects(cmd, path, next, false), ""
-	if next.Keys == 0 && keyfile.HasKeys(path) {
-		action = "replace " + path + ", which has keys, with a file without keys"
-		plan.Effects = slices.DeleteFunc(plan.Effects, func(e command.Effect) bool { return e.Kind == command.EffectMassDelete })
-	}
-	_, err := review.Confirm(cmd, plan, action)
-	return err
 }

@@ -128,7 +128,7 @@ func TestRestore_NamesTheJournalsThatMayHaveLaterWrites(t *testing.T) {
 		want := []string{"using revision", "only in vault"}[status]
 		clitest.WantOnStderr(t, status, want, "restore", "--from", backup, "--data-dir", t.TempDir(), "--node", "n1", "--site", "home")
 		clitest.WantOnStderr(t, 0, want, "restore", "--from", backup, "-o", filepath.Join(t.TempDir(), "file"))
-		clitest.WantOnStderr(t, 0, want, "restore", "--from", backup, "--prefix", "l/", "--dry-run")
+		clitest.WantOnStderr(t, status, want, "restore", "--from", backup, "--prefix", "l/", "--dry-run")
 		clitest.Succeed(t, "restore", "--from", backup, "--prefix", "m/", "--yes")
 	}
 }

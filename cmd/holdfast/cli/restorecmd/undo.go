@@ -150,6 +150,7 @@ type undoPreview struct {
 	partial bool
 	// firstKeys holds the keys of the first cliutil.StepsShown steps.
 	firstKeys []string
+	sizes     review.Sizes // of a dry run
 	// lastConflict is the key of the last conflict that was listed.
 	lastConflict string
 	// meanwhile holds the keys that were listed as changed since the plan.
@@ -169,6 +170,7 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 		return err
 	}
 
+	preview.sizes.CheckQuotas(cmd, c)
 	steps := undoFacts{options: o, plan: plan, sum: sum, partial: preview.partial, dryRun: f.dryRun, json: f.conn.JSON}.decide()
 	if steps.checksPrefix {
 		if err := checkPrefixExists(cmd, c, prefix, plan); err != nil {
@@ -176,7 +178,7 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 		}
 	}
 	if steps.doubtsResume {
-		if err := cliutil.Doubt(cmd, problem.New("check the keys with --dry-run, and run the command without --resume", "%s", plan.Warning)); err != nil {
+		if err := cliutil.Doubt(cmd, problem.New("run the command without --resume", "%s", plan.Warning)); err != nil {
 			return err
 		}
 	}
@@ -191,7 +193,7 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 			names, _, _ := c.Keys(cmd.Context(), prefix, "/", client.Limit(3)) // the key, its folder and one more
 			selected = append(selected, names...)
 		}
-		if err := backupcmd.CheckPrefix(cmd, prefix, selected); err != nil {
+		if err := backupcmd.CheckPrefix(cmd, c, prefix, selected); err != nil {
 			return err
 		}
 		effects = f.undoEffects(cmd.Context(), c, prefix, pinned(o, plan))
@@ -242,7 +244,7 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 	if err == nil && steps.applies {
 		err = f.waits.Check(sum.Awaited, max(sum.Index, plan.Index))
 	}
-	if err == nil && !f.dryRun && sum.Conflicts > 0 {
+	if err == nil && sum.Conflicts > 0 {
 		err = problem.New(howToResolve(o, sum), "kept %s", units.Plural(sum.Conflicts, "conflict"))
 	}
 	return err
@@ -328,6 +330,9 @@ func (f *undoFlags) showPlan(cmd *cobra.Command, c *client.Client, prefix string
 
 		shown := map[bool]uint64{} // by whether the step is a conflict
 		o.DryRun, o.Step = true, func(s command.UndoStep) error {
+			if f.dryRun && s.Conflict == "" {
+				preview.sizes.Add(s.Key, cmp.Or(s.Then, &command.UndoValue{}).Size, s.Then == nil)
+			}
 			if o.MaxSteps > 0 && shown[s.Conflict != ""] == o.MaxSteps {
 				return nil
 			}

@@ -33,6 +33,12 @@ func AddFlags(cmd *cobra.Command) {
 	cmd.Flags().Lookup("allow").DefValue = ""
 }
 
+// IgnoreAllow gives a command without effects a hidden --allow, because scheduled jobs pass it.
+func IgnoreAllow(cmd *cobra.Command) {
+	AddFlags(cmd)
+	cmd.Flags().Lookup("allow").Hidden = true
+}
+
 // AcceptWith makes a boolean flag of cmd, such as --force, also accept the given kinds. Call AddFlags first.
 func AcceptWith(cmd *cobra.Command, flag string, kinds ...command.EffectKind) {
 	allowOf(cmd).byFlag[flag] = kinds

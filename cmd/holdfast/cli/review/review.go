@@ -3,6 +3,7 @@ package review
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 
@@ -16,7 +17,7 @@ import (
 // Run makes a change that consists of one request. It calls change for a dry run, confirms the plan, and
 // calls it again unless the command has --dry-run. See Confirm for the argument action.
 func Run(cmd *cobra.Command, action string, change func(context.Context) error) error {
-	plan, err := client.DryRun(cmd.Context(), change)
+	plan, err := Check(cmd, change)
 	if err != nil {
 		return err
 	}
@@ -27,8 +28,39 @@ func Run(cmd *cobra.Command, action string, change func(context.Context) error) 
 	return change(ctx)
 }
 
-// Confirm shows the effects that the flags do not accept. It asks on a terminal, and otherwise refuses. A dry run
-// only shows them. The returned context tells the server which effects were accepted.
+// Check returns the plan of a change, as client.DryRun does. With --dry-run, it continues despite problems.
+func Check(cmd *cobra.Command, change func(context.Context) error) (command.Plan, error) {
+	plan, err := client.DryRun(cmd.Context(), change)
+	if len(plan.Problems) == 0 || !cliutil.AllSet(cmd, "dry-run") {
+		return plan, err
+	}
+	NoteProblems(cmd, plan)
+	return plan, nil
+}
+
+// NoteProblems makes a dry run fail at its end with the problems of plan. A real run meets them by itself.
+func NoteProblems(cmd *cobra.Command, plan command.Plan) {
+	for _, p := range plan.Problems {
+		if p.Code != command.ErrForbidden.Code || !onlyCompares(cmd) {
+			_ = cliutil.Doubt(cmd, &client.Error{Code: p.Code, Message: p.Message, Hint: p.Hint})
+		}
+	}
+}
+
+// onlyCompares reports whether a dry run asks for differences. It then needs neither the right to write nor --allow.
+func onlyCompares(cmd *cobra.Command) bool { return cliutil.AllSet(cmd, "dry-run", "exit-code") }
+
+// AsRefusal turns a server's refusal of effects into the one that Confirm would have given. It returns other errors unchanged.
+func AsRefusal(cmd *cobra.Command, err error) error {
+	e, ok := errors.AsType[*client.Error](err)
+	if !ok || e.Code != "unconfirmed" || e.Plan == nil || err != error(e) {
+		return err
+	}
+	return &cliutil.Refusal{Effects: e.Plan.Effects, Command: commandLine(cmd, *e.Plan, false)}
+}
+
+// Confirm shows the effects that the flags do not accept. It asks on a terminal, and otherwise refuses, as a dry run
+// does at its end. The returned context tells the server which effects were accepted.
 //
 // An action, such as "delete the role x", needs --yes or an answer even without effects. It may be empty.
 func Confirm(cmd *cobra.Command, plan command.Plan, action string) (context.Context, error) {
@@ -49,12 +81,13 @@ func Confirm(cmd *cobra.Command, plan command.Plan, action string) (context.Cont
 
 // decide returns nil if the command may continue despite the effects of open.
 func decide(cmd *cobra.Command, open command.Plan, action string) error {
-	needsYes := action != "" && !cliutil.AllSet(cmd, "yes")
+	dryRun := cliutil.AllSet(cmd, "dry-run")
+	needsYes := action != "" && !cliutil.AllSet(cmd, "yes") && !dryRun
 	switch {
-	case cliutil.AllSet(cmd, "dry-run"):
+	case onlyCompares(cmd):
 		show(cmd, open)
 		return nil
-	case len(open.Effects) > 0 && cliutil.Attended(cmd):
+	case len(open.Effects) > 0 && cliutil.Attended(cmd) && !dryRun:
 		show(cmd, open)
 		if action == "" {
 			action = "continue"
@@ -64,7 +97,7 @@ func decide(cmd *cobra.Command, open command.Plan, action string) error {
 		}
 		return nil
 	case len(open.Effects) > 0:
-		return &cliutil.Refusal{Effects: open.Effects, Command: commandLine(cmd, open, needsYes)}
+		return cliutil.Doubt(cmd, &cliutil.Refusal{Effects: open.Effects, Command: commandLine(cmd, open, needsYes)})
 	}
 	return cliutil.Confirm(cmd, !needsYes, action)
 }

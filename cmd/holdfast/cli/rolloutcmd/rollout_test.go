@@ -172,7 +172,7 @@ func TestRollout_SummarizesAThousandSites(t *testing.T) {
 	specs := serve(t, r)
 	clitest.WantParts(t, clitest.Run(t, "", "rollout", "status", "r1"), 0, "1 failed, 99 skipped, 900 applied", "REASON shop-999", `a\nb`, "shop-998", "900 more", "!shop-500")
 	clitest.WantLine(t, "rollout status r1 --all", 0, "shop-500")
-	clitest.WantLine(t, startLine+" --dry-run", 0, "995 more").WantResult(t, 0, "2,000", "most keys are deleted")
+	clitest.WantLine(t, startLine+" --dry-run", 1, "995 more").WantResult(t, 1, "2,000", "most keys are deleted")
 	if len(specs) > 0 {
 		t.Error("the dry run has started a rollout")
 	}

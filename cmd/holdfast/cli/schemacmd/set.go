@@ -111,7 +111,7 @@ func readJSONSchema(cmd *cobra.Command, path string) ([]byte, error) {
 	if path == "" {
 		return nil, nil
 	}
-	text, err := cliutil.ReadInput(cmd, path)
+	text, err := cliutil.ReadInput(cmd, path, cliutil.MaxInput)
 	if err != nil {
 		return nil, err
 	}

@@ -126,8 +126,7 @@ func TestSitesSet_GuardsSitesThatHaveNotJoined(t *testing.T) {
 	run("set shop-* --prefix config/ --prefix shops/{site}/ --write-prefix shops/{site}/")
 	run("set * --no-keys")
 	for _, args := range []string{
-		"shop-9 --prefix shops/", "shop-8 --unrestricted", "shop-7 --write-prefix config/", "depot --unrestricted",
-		"*-berlin --replace --prefix shops/", "shop-* --prefix shops/", "kiosk-1 --prefix shops/", "kiosk-* --prefix shops/ --read-only",
+		"shop-9 --replace --read-only", "shop-* --replace --write-prefix shops/", "depot --replace --read-only",
 	} {
 		clitest.WantParts(t, run("set "+args), 1, "--allow expose")
 	}
@@ -135,8 +134,7 @@ func TestSitesSet_GuardsSitesThatHaveNotJoined(t *testing.T) {
 	clitest.WantParts(t, run("set frozen=yes --read-only --replace --allow expose"), 0, "frozen=yes holds all keys; read-only")
 	clitest.WantParts(t, run("set depot-* --prefix config/"), 0, "!warning")
 	clitest.WantParts(t, run("set plant-* --read-only"), 0, "edges hold no keys; read-only")
-	clitest.WantParts(t, run("set plant-1 --no-keys=false"), 1, "--allow expose")
-	clitest.WantParts(t, run("set plant-1 --no-keys=false --allow expose"), 0, "plant-1 holds all keys; read-only")
+	clitest.WantParts(t, run("set plant-1 --no-keys=false"), 0, "plant-1 holds all keys; read-only")
 	run("label shop-1 a=b")
 	clitest.WantParts(t, run("label shop-22 a=b"), 0, "when such a site joins", "!did you mean")
 }

@@ -97,40 +97,12 @@ edges would lose one of their prefixes.`,
 	cmd.Flags().BoolVar(&replace, "replace", false, "clear the parts of the policy that the other flags do not name")
 	cmd.Flags().BoolVar(&policy.Unrestricted, "unrestricted", false, "exempt the site from the less specific policies that select it")
 	review.AddFlags(cmd)
-	cliutil.AcceptYes(cmd)
 	return cmd
 }
 
 func pointerIf[T any](given bool, value T) *T {
 	if given {
 		return &value
-	}
-	return nil
-}
-
-// checkNewPrefixes rejects the prefixes of p that misuse {site} or lack a slash. It accepts
-// those that the stored policy has, so that the policy can still be edited.
-func checkNewPrefixes(cmd *cobra.Command, c *client.Client, p *command.SitePolicy, stored command.SitePolicies, allowWider bool) error {
-	var kept []string
-	if old := stored.Named(p.Site); old != nil {
-		kept = slices.Concat(old.Prefixes, old.WritePrefixes)
-	}
-	for _, prefix := range slices.Concat(p.Prefixes, p.WritePrefixes) {
-		if slices.Contains(kept, prefix) {
-			continue
-		}
-		if _, err := siterules.CheckPlaceholders(prefix); err != nil {
-			return err
-		}
-		if siterules.MatchesLongerSites(prefix) && !allowWider {
-			return problem.New(fmt.Sprintf("write %q, or give --allow expose if that is intended", prefix+"/"),
-				"the prefix %q also gives a site the keys of the sites whose names begin with its own", prefix)
-		}
-		if !allowWider {
-			if err := cliutil.CheckGrantedPrefix(cmd, c, prefix, "give --allow expose"); err != nil {
-				return err
-			}
-		}
 	}
 	return nil
 }
@@ -153,11 +125,6 @@ func trySitePolicyChange(cmd *cobra.Command, conn *cliutil.Conn, c *client.Clien
 	before, _, err := c.SitePolicies(cmd.Context())
 	if err != nil {
 		return err
-	}
-	if change != nil {
-		if err := checkNewPrefixes(cmd, c, change.Apply(nil), before, review.Allowed(cmd).Has(command.EffectExpose)); err != nil {
-			return err
-		}
 	}
 	plan, err := c.PlanSitePolicy(cmd.Context(), name, change)
 	if err != nil {
@@ -242,7 +209,6 @@ If a site would then hold more keys, the command asks, or needs --allow expose.`
 	conn.Add(cmd)
 	conn.AddReason(cmd)
 	review.AddFlags(cmd)
-	cliutil.AcceptYes(cmd)
 	return cmd
 }
 

@@ -12,20 +12,19 @@ import (
 )
 
 func TestSitesSet_RejectsNewPrefixesThatMisuseThePlaceholder(t *testing.T) {
-	n := serveEdges(t, []command.Edge{}, command.SitePolicy{Site: "old-*", Prefixes: []string{"a/{site}", "b/${site}/"}})
+	clitest.StartBootstrapped(t)
 	for args, want := range map[string]string{
 		"shop-* --prefix shops/${site}/ --allow expose": "write {site}",
 		"shop-* --prefix shops/{Site}/":                 "write {site}",
 		"shop-* --write-prefix shops/{{site}}/":         "write {site}",
-		"shop-* --prefix shops/{site}":                  "shops/{site}/",
-		"shop-* --write-prefix shops/{site}-":           "shops/{site}-/",
+		"shop-* --prefix shops/{site}":                  "ends with a slash",
+		"shop-* --write-prefix shops/{site}-":           "ends with a slash",
 		"old-* --prefix c/{site}":                       "--allow expose",
 	} {
-		if r := clitest.Run(t, "", strings.Fields("sites set "+args)...); r.Status == 0 || !strings.Contains(r.Err, want) || strings.Contains(strings.Join(n.Take(), ""), "PUT") {
+		if r := clitest.Run(t, "", strings.Fields("sites set "+args)...); r.Status != 1 || !strings.Contains(r.Err, want) {
 			t.Errorf("%s: %+v", args, r)
 		}
 	}
-	clitest.StartBootstrapped(t)
 	clitest.WantParts(t, clitest.Run(t, "", "sites", "set", "old-*", "--prefix", "a/{site}", "--allow=expose"), 0, "!warning:")
 	clitest.WantParts(t, clitest.Run(t, "", "sites", "set", "old-*", "--prefix", "a/{site}"), 0, "!warning:", "changed the site policies")
 }
@@ -51,8 +50,7 @@ func TestSitesSet_ChangesOnlyWhatItNames(t *testing.T) {
 	clitest.WantParts(t, run("sites set shop-1 --prefix config/ --prefix hq/"), 0, "!warning", "config/, hq/")
 	clitest.WantParts(t, run("sites set * --no-keys"), 0, "* edges hold no keys depot-1")
 	clitest.WantParts(t, run("sites set Shop-4 --read-only"), 0, "Shop-4 edges hold no keys; read-only")
-	clitest.WantParts(t, run("sites set depot-1 --prefix hq/"), 1, "adds hq/", "--allow expose")
-	clitest.WantParts(t, run("sites set depot-1 --prefix hq/ --allow expose"), 0, "depot-1 holds only hq/")
+	clitest.WantParts(t, run("sites set depot-1 --prefix hq/"), 0, "depot-1 holds only hq/")
 }
 
 func TestCLI_ChecksSelectorsAgainstTheSites(t *testing.T) {
@@ -63,10 +61,9 @@ func TestCLI_ChecksSelectorsAgainstTheSites(t *testing.T) {
 	clitest.WantParts(t, run("acl token create --site region=nort,shpo-*,shop1,shop-1"), 0, `"region=nort"`, `"shpo-*"`, "no site is named shop1")
 
 	clitest.WantParts(t, run("sites set region=north --prefix config/"), 0, "!warning")
-	for _, args := range []string{"sites set region=north --prefix config/ --prefix more/", "sites unset region=north"} {
-		clitest.WantParts(t, run(args), 1, "shop-1", "--allow expose")
-		clitest.WantParts(t, run(args+" --allow expose"), 0, "changed the site policies")
-	}
+	clitest.WantParts(t, run("sites set region=north --prefix config/ --prefix more/"), 0, "!warning")
+	clitest.WantParts(t, run("sites unset region=north"), 1, "shop-1", "--allow expose")
+	clitest.WantParts(t, run("sites unset region=north --allow expose"), 0, "changed the site policies")
 }
 
 func TestCLI_FailsOverOnlyToTheSiteOfItsRoot(t *testing.T) {
