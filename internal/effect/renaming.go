@@ -238,16 +238,17 @@ func (t *tally) compare(key, copied string, entitled bool, target target) (findi
 	}
 
 	for site, held := range t.sites {
+		before, after := held.Covers(key), held.Covers(copied)
 		// A target under a site's own prefix, such as shops/shop-17/, states which site gets the keys.
-		named := slices.ContainsFunc(held, func(own string) bool { return strings.HasPrefix(t.To, own) && strings.Contains("/"+own, "/"+site+"/") })
+		namesSite := func(own string) bool { return strings.HasPrefix(t.To, own) && strings.Contains("/"+own, "/"+site+"/") }
+		reaches := after && !before && target == created && !slices.ContainsFunc(held, namesSite)
 		if t.isAnonymous() {
 			site = someSites
 			if !entitled {
 				break
 			}
 		}
-		before, after := held.Covers(key), held.Covers(copied)
-		note(after && !before && target == created && !named, reachesSites, site)
+		note(reaches, reachesSites, site)
 		note(t.Move && before && !after, leavesSites, site)
 	}
 
