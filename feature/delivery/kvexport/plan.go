@@ -35,8 +35,8 @@ func (c *Contents) Add(p client.Pair) {
 	c.sum += maphash.Comparable(contentsSeed, record{p.Key, p.TTL, maphash.Bytes(contentsSeed, p.Value), p.Flags})
 }
 
-// WhyKeep says what the export in file has that its replacement, with the contents after, lacks. It completes "it ...",
-// or returns "".
+// WhyKeep compares the export in file with its replacement, whose contents are after. It returns the reason to keep the
+// file, such as "is not a complete export", or "" if there is none.
 func WhyKeep(file io.Reader, previous, next command.BulkSource, after Contents) string {
 	var before Contents
 	for p, err := range ParsePairs(file) {

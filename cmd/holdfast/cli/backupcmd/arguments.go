@@ -14,7 +14,8 @@ import (
 // AllHelp is the help text of --all for the commands that call CheckPrefix.
 const AllHelp = "accept an empty prefix, which selects all keys, or one such as app that also matches apple/"
 
-// CheckPrefix requires --all for an empty prefix, and for one that selects a command.Neighbour.
+// CheckPrefix requires --all for an empty prefix, and for one such as "app" that selects "apple/a" although "app" or
+// "app/" exists.
 func CheckPrefix(cmd *cobra.Command, c *client.Client, prefix string, selected []string) error {
 	isNeighbour := func(key string) bool { return command.IsNeighbour(prefix, key) }
 	switch beside := slices.IndexFunc(selected, isNeighbour); {

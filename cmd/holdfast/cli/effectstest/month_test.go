@@ -11,7 +11,8 @@ import (
 	"github.com/holdfast-db/holdfast/cmd/holdfast/cli/clitest"
 )
 
-// nightly is an operator's crontab, and month what the operator does on some of the days. DAY is the day's number, and DIR the working directory.
+// nightly and daily are an operator's scheduled commands, and month has the other commands of each day.
+// DAY is the day's number, and DIR the working directory.
 var (
 	nightly = []string{
 		"snapshot save nightly.snap", "kv export -o nightly.json", "kv pull --prune web/ mirror", "kv render -o app.yaml app/",

@@ -160,8 +160,8 @@ func adoptFormerNote(w *keydir.Writer) {
 	origin.SetFileNote(w.Dir, attribute, "")
 }
 
-// renameReleased lets the loop recognize v in a migrated state. Up to 77dac9a3, the digest of a directory was computed as
-// that of a rendered document still is.
+// renameReleased lets the loop recognize v in a migrated state. Up to 77dac9a3, directories had the same kind of digest
+// as rendered documents.
 func (n *installer) renameReleased(prefix string, keys source.Snapshot, v version) {
 	n.Lock()
 	defer n.Unlock()

@@ -176,7 +176,8 @@ func reportDryRun(cmd *cobra.Command, conn cliutil.Conn, plan command.Plan) erro
 
 const allKeysHelp = "allow an empty PREFIX or /, which selects all keys"
 
-// optionalPrefix returns the prefix in args. It requires --all for one that selects all keys, as "$APP/" does if the variable is unset.
+// optionalPrefix returns the prefix in args. An argument that is empty or "/" needs --all, because it may come from
+// an unset variable, as in "$APP/".
 func optionalPrefix(cmd *cobra.Command, args []string) (string, error) {
 	switch prefix := strings.Join(args, ""); {
 	case strings.Trim(prefix, "/") != "":

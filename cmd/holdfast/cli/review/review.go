@@ -50,7 +50,8 @@ func NoteProblems(cmd *cobra.Command, plan command.Plan) {
 // onlyCompares reports whether a dry run asks for differences. It then needs neither the right to write nor --allow.
 func onlyCompares(cmd *cobra.Command) bool { return cliutil.AllSet(cmd, "dry-run", "exit-code") }
 
-// AsRefusal turns a server's refusal of effects into the one that Confirm would have given. It returns other errors unchanged.
+// AsRefusal converts the server's 409 unconfirmed into a cliutil.Refusal, which prints the command line with --allow.
+// It returns other errors unchanged.
 func AsRefusal(cmd *cobra.Command, err error) error {
 	e, ok := errors.AsType[*client.Error](err)
 	if !ok || e.Code != "unconfirmed" || e.Plan == nil || err != error(e) {

@@ -21,8 +21,8 @@ const (
 	maxCandidates = 100
 )
 
-// secretForms has the forms of the secrets that Holdfast generates. Many values of applications have them too, so a match
-// only selects a word about which to ask the cluster. public returns what the cluster knows of such a secret.
+// secretForms matches the secrets that Holdfast generates. An application's own secrets may match too, so the cluster
+// decides about each match. public derives the fingerprint, public key or hash that is sent instead of the secret.
 var secretForms = [...]struct {
 	*regexp.Regexp
 	public func(secret string) string
